@@ -6,7 +6,6 @@
 mod codec_support;
 
 use bytes::{Bytes, BytesMut};
-use corelog::protocol::messages::CATALOG;
 use kafka_protocol::protocol::{Decodable, Encodable, Message, VersionRange};
 
 const ROUNDS: usize = 25;
@@ -101,7 +100,7 @@ fn ours_and_the_oracle_read_and_write_the_same_bytes() {
     let seed = codec_support::seed();
     let schema = codec_support::messages();
     let (mut compared, mut lacking, mut wrong) = (0, Vec::new(), Vec::new());
-    for entry in CATALOG {
+    for entry in codec_support::catalog() {
         let message = schema.iter().find(|message| message.name == entry.name).unwrap();
         let theirs = oracle(entry.name);
         for version in entry.versions.clone() {
@@ -130,5 +129,5 @@ fn ours_and_the_oracle_read_and_write_the_same_bytes() {
     wrong.truncate(8);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     // Neither number may change unnoticed: a release adds to the first or the second.
-    assert_eq!((compared, lacking.len()), (597, 189));
+    assert_eq!((compared, lacking.len()), (597, 204));
 }

@@ -1,6 +1,6 @@
-//! What Apache Kafka 4.3.1's own configuration classes said to some 30 values of every key, in the properties file and as
+//! What Apache Kafka 4.4.0's own configuration classes said to some 30 values of every key, in the properties file and as
 //! changes of a running broker, asked of corelog. What differs on purpose stands in `DIFFERENCES`, with the reason.
-//! Recorded with the jars that `scripts/test.sh clients` installs in JARS=target/test-tools/kafka:
+//! Recorded with the jars that `scripts/test.sh clients` installs in JARS=target/test-tools/kafka-4.4.0:
 //! `java -cp "$JARS/*" tests/vectors/ConfigAnswers.java tests/vectors/configs.tsv.gz tests/vectors/config_cases.txt`
 
 use corelog::base::{BrokerId, Uuid};
@@ -42,6 +42,9 @@ fn questions() -> Vec<Question> {
     text.lines().map(question).collect()
 }
 
+const INTERNAL: &str = "an internal key of Apache Kafka";
+const RELEASED: &str = "Apache Kafka 4.3 and released versions of corelog take it";
+
 /// Where corelog answers otherwise, and why: the beginning of a question, what Kafka says, the reason.
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("file broker.id=-1", "refuses", "files of old have it, where it means none"),
@@ -79,6 +82,26 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("broker =log.cleaner.min.cleanable.ratio=NaN", "takes", "NaN is no ratio"),
     ("topic =min.cleanable.dirty.ratio=NaN", "takes", "NaN is no ratio"),
     ("topic =internal.segment.bytes=", "takes", "Apache Kafka's own tests alone have it"),
+    ("broker =group.consumer.assignor.offload.enable=", "takes", INTERNAL),
+    ("broker =group.share.assignor.offload.enable=", "takes", INTERNAL),
+    ("broker =group.streams.assignor.offload.enable=", "takes", INTERNAL),
+    ("group =consumer.assignor.offload.enable=", "takes", INTERNAL),
+    ("group =share.assignor.offload.enable=", "takes", INTERNAL),
+    ("group =streams.assignor.offload.enable=", "takes", INTERNAL),
+    ("group =streams.acceptable.recovery.lag=", "takes", INTERNAL),
+    ("group =streams.num.warmup.replicas=", "takes", INTERNAL),
+    ("group =streams.task.offset.interval.ms=", "takes", INTERNAL),
+    ("broker =log.cleanup.policy=delete, compact,delete", "refuses", RELEASED),
+    ("broker =sasl.enabled.mechanisms=x,x", "refuses", RELEASED),
+    ("broker =sasl.kerberos.principal.to.local.rules=x,x", "refuses", RELEASED),
+    ("broker =ssl.cipher.suites=x,x", "refuses", RELEASED),
+    ("broker =ssl.enabled.protocols=x,x", "refuses", RELEASED),
+    ("file group.streams.assignors=", "refuses", RELEASED),
+    ("file group.streams.rack.aware.assignment.tags=", "refuses", RELEASED),
+    ("file group.streams.topology.description.plugin.class=", "refuses", RELEASED),
+    ("file group.consumer.assignors=uniform,org", "refuses", RELEASED),
+    ("group +streams.rack.aware.assignment.tags=", "refuses", "it is a list"),
+    ("group -streams.rack.aware.assignment.tags=", "refuses", "it is a list"),
 ];
 
 /// Compares all answers but those that differ on purpose; a difference that is none any more fails too.

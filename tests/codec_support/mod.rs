@@ -2,11 +2,14 @@
 //! generated encoder. A tagged field that has its default is left out, as every Kafka encoder does.
 
 #[path = "../../src/protocol/codegen/schema.rs"]
+#[allow(dead_code, reason = "the generator uses the rest")]
 pub mod schema;
 #[path = "../../src/protocol/codegen/versions.rs"]
 mod versions;
 
 use corelog::base::varint::put_u32;
+use corelog::protocol::CatalogEntry;
+use corelog::protocol::messages::{CATALOG, extended};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use schema::{Field, Message};
@@ -16,12 +19,13 @@ pub fn messages() -> Vec<Message> {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/src/protocol/schema");
     let mut files: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
-    let mut messages: Vec<_> =
-        files.iter().flat_map(|file| schema::parse(&std::fs::read_to_string(file).unwrap())).collect();
-    for message in &mut messages {
-        message.split_off_extended();
-    }
-    messages
+    let all = files.iter().flat_map(|file| schema::parse(&std::fs::read_to_string(file).unwrap()));
+    all.map(Message::without_own_tags).collect()
+}
+
+/// The codec of every message, with all of its versions.
+pub fn catalog() -> impl Iterator<Item = &'static CatalogEntry> {
+    CATALOG.iter().map(|public| extended::CATALOG.iter().find(|it| it.name == public.name).unwrap_or(public))
 }
 
 /// The seed of this run: `CORELOG_SEED`, or a new one; printed, so that a failure can be repeated.

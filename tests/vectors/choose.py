@@ -11,6 +11,6 @@ for path in sys.argv[1:]:
         fresh.setdefault((name, int(version)), []).append(hexes)
     for key, candidates in fresh.items():
         chosen.setdefault(key, min(candidates, key=lambda it: (abs(len(it) - 120), it)))
-print("# Messages that Apache Kafka 4.3.1 (3.9.1 for dropped versions) read and wrote back: name, version, bytes.")
+print("# Messages that Apache Kafka 4.3.1 or 4.4.0 (3.9.1 for dropped versions) read and wrote back: name, version, bytes.")
 for (name, version), hexes in sorted(chosen.items()):
     print(name, version, hexes)

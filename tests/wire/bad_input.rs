@@ -5,7 +5,6 @@ use crate::codec_support::{self, schema::Message as Schema};
 use crate::support::{Broker, Wire, framed, now, request_frame};
 use bytes::Bytes;
 use corelog::base::Offset;
-use corelog::protocol::messages::CATALOG;
 use corelog::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use corelog::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use corelog::protocol::messages::{
@@ -172,7 +171,7 @@ fn malformed_frames(broker: &Broker) -> Vec<Malformed> {
             let body = body(message, version, seed, &label);
             let frame = request_frame(api.api_key, version, 1, &body);
             let header = frame.len() - body.len();
-            let entry = CATALOG.iter().find(|it| it.name == message.name).expect("a message");
+            let entry = codec_support::catalog().find(|it| it.name == message.name).expect("a message");
             let mut push = |label, bad: &[u8]| {
                 let body = bad.get(header - 4..).map(Bytes::copy_from_slice);
                 let error = body.map(|body| (entry.recode)(body, version).err());

@@ -1,4 +1,4 @@
-//! Kafka's error codes (`org.apache.kafka.common.protocol.Errors`, Apache Kafka 4.3).
+//! Kafka's error codes (`org.apache.kafka.common.protocol.Errors`, Apache Kafka 4.4).
 
 /// An error code as it travels on the wire, under Kafka's own name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -274,6 +274,12 @@ pub enum ErrorCode {
     StreamsTopologyFenced = 132,
     /// `SHARE_SESSION_LIMIT_REACHED`, retriable.
     ShareSessionLimitReached = 133,
+    /// `GROUP_DELETION_FAILED`, not retriable.
+    GroupDeletionFailed = 134,
+    /// `STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED`, not retriable.
+    StreamsTopologyDescriptionUpdateFailed = 135,
+    /// `CONTROLLER_ID_NOT_REGISTERED`, not retriable.
+    ControllerIdNotRegistered = 136,
 }
 
 /// Every code, ascending.
@@ -413,6 +419,9 @@ pub const ALL: &[ErrorCode] = &[
     ErrorCode::StreamsInvalidTopologyEpoch,
     ErrorCode::StreamsTopologyFenced,
     ErrorCode::ShareSessionLimitReached,
+    ErrorCode::GroupDeletionFailed,
+    ErrorCode::StreamsTopologyDescriptionUpdateFailed,
+    ErrorCode::ControllerIdNotRegistered,
 ];
 
 impl ErrorCode {
@@ -426,7 +435,7 @@ impl ErrorCode {
         Self::from_code(code).unwrap_or(Self::UnknownServerError)
     }
 
-    /// The code with this number; a number Kafka 4.3 does not define is `None`.
+    /// The code with this number; a number Kafka 4.4 does not define is `None`.
     pub fn from_code(code: i16) -> Option<Self> {
         ALL.get(usize::try_from(i32::from(code) + 1).ok()?).copied().filter(|e| e.code() == code)
     }
@@ -569,6 +578,9 @@ impl ErrorCode {
             Self::StreamsInvalidTopologyEpoch => "STREAMS_INVALID_TOPOLOGY_EPOCH",
             Self::StreamsTopologyFenced => "STREAMS_TOPOLOGY_FENCED",
             Self::ShareSessionLimitReached => "SHARE_SESSION_LIMIT_REACHED",
+            Self::GroupDeletionFailed => "GROUP_DELETION_FAILED",
+            Self::StreamsTopologyDescriptionUpdateFailed => "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED",
+            Self::ControllerIdNotRegistered => "CONTROLLER_ID_NOT_REGISTERED",
         }
     }
 

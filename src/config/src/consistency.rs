@@ -226,6 +226,13 @@ pub(super) fn local_retention(s: &Settings) -> Result<(), String> {
             _ if value > limit => return Err(format!("{told} more than {whole} property value: {limit}")),
             _ => {}
         }
+        let (lag_key, kept) =
+            (local.replace("local.retention", "remote.copy.lag"), if value == -2 { limit } else { value });
+        if let Some(lag) = s.int(&lag_key).filter(|lag| (0..*lag).contains(&kept)) {
+            return Err(format!(
+                "Invalid value {lag} for configuration {lag_key}: Value must not exceed {local}, which is {kept}"
+            ));
+        }
     }
     Ok(())
 }

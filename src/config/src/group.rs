@@ -3,7 +3,12 @@
 use super::group_numbers::KINDS;
 use super::settings::Settings;
 use super::table::{Table, ValueError};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+
+/// The only assignor of streams groups.
+pub const STREAMS_ASSIGNOR: &str = "sticky";
+pub(super) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const RACK_TAGS: &str = "streams.rack.aware.assignment.tags";
 
 /// What has bounds, in the order in which Kafka looks at it.
 const BOUNDED: [&str; 7] = [
@@ -23,10 +28,18 @@ pub enum GroupConfigError {
     UnknownKey(String),
     #[error(transparent)]
     Value(#[from] ValueError),
-    #[error("{key} must be greater than or equal to {bound}")]
-    BelowMin { key: String, bound: String },
-    #[error("{key} must be less than or equal to {bound}")]
-    AboveMax { key: String, bound: String },
+    #[error("{key} must be in the range {min} to {max} inclusive.")]
+    OutOfRange { key: String, min: i64, max: i64 },
+    #[error("{key} must be less than or equal to {max}")]
+    AboveMax { key: String, max: i64 },
+    #[error(
+        "streams.assignor.name '{0}' is not a registered task assignor. Registered assignors are: [{STREAMS_ASSIGNOR}]."
+    )]
+    UnknownAssignor(String),
+    #[error("{RACK_TAGS} must not contain duplicate tag keys.")]
+    RepeatedTag,
+    #[error("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '__'")]
+    InternalDeadLetterTopic,
     #[error("{session} must be greater than {heartbeat}")]
     SessionTooShort { session: String, heartbeat: String },
 }
@@ -48,7 +61,29 @@ pub fn validate(set: &BTreeMap<String, String>, broker: &Settings) -> Result<(),
             return Err(GroupConfigError::SessionTooShort { session, heartbeat });
         }
     }
-    Ok(())
+    check_names(set)
+}
+
+/// `streams.rack.aware.assignment.tags`, if the group has set it.
+pub fn rack_tags(set: &BTreeMap<String, String>) -> Option<Vec<String>> {
+    let text = set.get(RACK_TAGS)?.trim();
+    Some(text.split(',').filter(|_| !text.is_empty()).map(|tag| tag.trim().to_owned()).collect())
+}
+
+fn check_names(set: &BTreeMap<String, String>) -> Result<(), GroupConfigError> {
+    let (tags, mut seen) = (rack_tags(set).unwrap_or_default(), HashSet::new());
+    let get = |key: &str| set.get(key).map(|text| text.trim());
+    if !tags.iter().all(|tag| seen.insert(tag)) {
+        Err(GroupConfigError::RepeatedTag)
+    } else if tags.iter().any(String::is_empty) {
+        Err(ValueError::EmptyElement { key: RACK_TAGS }.into())
+    } else if let Some(name) = get("streams.assignor.name").filter(|name| *name != STREAMS_ASSIGNOR) {
+        Err(GroupConfigError::UnknownAssignor(name.into()))
+    } else if get(DEAD_LETTER_TOPIC).is_some_and(|name| name.starts_with("__")) {
+        Err(GroupConfigError::InternalDeadLetterTopic)
+    } else {
+        Ok(())
+    }
 }
 
 /// What is set, or the broker's own for groups that set nothing.
@@ -79,11 +114,11 @@ fn check_bounds(
     let bound = |which: &str| {
         let name = format!("group.{kind}.{which}.{rest}");
         Table::broker().get(&name)?;
-        Some((broker.int(&name)?, name))
+        broker.int(&name)
     };
     match (bound("min"), bound("max")) {
-        (Some((min, bound)), _) if value < min => Err(GroupConfigError::BelowMin { key, bound }),
-        (_, Some((max, bound))) if value > max => Err(GroupConfigError::AboveMax { key, bound }),
+        (Some(min), Some(max)) if value < min || value > max => Err(GroupConfigError::OutOfRange { key, min, max }),
+        (None, Some(max)) if value > max => Err(GroupConfigError::AboveMax { key, max }),
         _ => Ok(()),
     }
 }
@@ -112,15 +147,12 @@ mod tests {
             assert_eq!(check(&[pair]), Ok(()), "{pair:?}");
         }
         for (pair, expected) in [
-            (
-                ("consumer.session.timeout.ms", "44999"),
-                "greater than or equal to group.consumer.min.session.timeout.ms",
-            ),
-            (("consumer.session.timeout.ms", "60001"), "less than or equal to group.consumer.max.session.timeout.ms"),
-            (("consumer.heartbeat.interval.ms", "4999"), "group.consumer.min.heartbeat.interval.ms"),
-            (("consumer.assignment.interval.ms", "15001"), "group.consumer.max.assignment.interval.ms"),
-            (("share.delivery.count.limit", "11"), "group.share.max.delivery.count.limit"),
-            (("streams.num.standby.replicas", "3"), "group.streams.max.standby.replicas"),
+            (("consumer.session.timeout.ms", "44999"), "in the range 45000 to 60000"),
+            (("consumer.session.timeout.ms", "60001"), "in the range 45000 to 60000"),
+            (("consumer.heartbeat.interval.ms", "4999"), "in the range 5000 to 15000"),
+            (("consumer.assignment.interval.ms", "15001"), "in the range 0 to 15000"),
+            (("share.delivery.count.limit", "11"), "in the range 2 to 10"),
+            (("streams.num.standby.replicas", "3"), "less than or equal to 2"),
             (("consumer.session.timeout.ms", "soon"), "Invalid value soon"),
             (("share.auto.offset.reset", "by_duration:Pfoo"), "Invalid value by_duration:Pfoo"),
             (("share.auto.offset.reset", "by_duration:PT-1S"), "The value must be either 'earliest', 'latest' or"),

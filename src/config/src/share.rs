@@ -1,6 +1,7 @@
 //! Share groups: the broker's `group.share.*` and `share.coordinator.*` keys, and what a group's own configuration
 //! makes of them (`ShareGroupConfig`, `ShareCoordinatorConfig`, `GroupConfig`).
 
+use super::group::DEAD_LETTER_TOPIC;
 use super::group_numbers::GroupNumbers;
 use super::settings::Settings;
 use corelog_base::duration::iso_8601_ms;
@@ -134,6 +135,10 @@ pub struct ShareGroupSettings {
     pub read_committed: bool,
     /// `share.renew.acknowledge.enable`.
     pub renew_enabled: bool,
+    /// `errors.deadletterqueue.topic.name`.
+    pub dead_letter_topic: Option<String>,
+    /// `errors.deadletterqueue.copy.record.enable`.
+    pub copies_dead_letters: bool,
 }
 
 impl ShareConfig {
@@ -170,6 +175,9 @@ impl ShareConfig {
             delivery_count_limit: self.delivery_count_limit.with(get("share.delivery.count.limit")),
             record_lock_duration_ms: self.record_lock_duration_ms.with(get("share.record.lock.duration.ms")),
             partition_max_record_locks: self.partition_max_record_locks.with(get("share.partition.max.record.locks")),
+            dead_letter_topic: trimmed(DEAD_LETTER_TOPIC).filter(|name| !name.is_empty()).map(str::to_owned),
+            copies_dead_letters: trimmed("errors.deadletterqueue.copy.record.enable")
+                .is_some_and(|text| text.eq_ignore_ascii_case("true")),
             auto_offset_reset: reset.unwrap_or(ShareOffsetReset::Latest),
             read_committed: trimmed("share.isolation.level") == Some("read_committed"),
             renew_enabled: trimmed("share.renew.acknowledge.enable")

@@ -18,6 +18,8 @@ pub struct StreamsGroupConfig {
     pub assignment_interval_ms: [i32; 3],
     /// `group.streams.num.standby.replicas`.
     pub standby_replicas: i32,
+    /// `group.streams.rack.aware.assignment.tags`.
+    pub rack_tags: Vec<String>,
     /// `group.streams.max.standby.replicas`: the most that a group may have.
     pub standby_replicas_max: i32,
     /// `group.streams.initial.rebalance.delay.ms`.
@@ -36,6 +38,12 @@ impl StreamsGroupConfig {
             heartbeat_interval_ms: numbers.bounded("heartbeat.interval.ms"),
             assignment_interval_ms: numbers.bounded("assignment.interval.ms"),
             standby_replicas: s.number("group.streams.num.standby.replicas"),
+            rack_tags: s
+                .list("group.streams.rack.aware.assignment.tags")
+                .iter()
+                .filter(|tag| !tag.is_empty())
+                .cloned()
+                .collect(),
             standby_replicas_max: s.number("group.streams.max.standby.replicas"),
             initial_rebalance_delay_ms: s.number("group.streams.initial.rebalance.delay.ms"),
             max_size: s.number("group.streams.max.size"),

@@ -9,6 +9,8 @@ use super::synonyms::{SYNONYMS, Synonym, of_broker_key};
 use super::table::{KeyDef, Table};
 use super::value::Value;
 
+const JAVA_ARRAY_LENGTH_MAX: i32 = i32::MAX - 8;
+
 /// Everything a log is told about its topic; integers in the units their names end in.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
@@ -42,6 +44,10 @@ pub struct TopicConfig {
     pub max_compaction_lag_ms: i64,
     /// `max.message.bytes`: the largest batch as sent.
     pub max_message_bytes: i32,
+    /// `max.decompressed.message.bytes`; `None` for its default, which is no limit.
+    pub max_decompressed_message_bytes: Option<i32>,
+    /// `errors.deadletterqueue.group.enable`.
+    pub takes_dead_letters: bool,
     /// `message.timestamp.after.max.ms`.
     pub message_timestamp_after_max_ms: i64,
     /// `message.timestamp.before.max.ms`.
@@ -58,6 +64,10 @@ pub struct TopicConfig {
     pub preallocate: bool,
     /// `remote.log.copy.disable`.
     pub remote_copy_disable: bool,
+    /// `remote.copy.lag.bytes`, or the local retention that it stands for; negative for no limit.
+    pub remote_copy_lag_bytes: i64,
+    /// `remote.copy.lag.ms`, likewise.
+    pub remote_copy_lag_ms: i64,
     /// `remote.storage.enable`.
     pub remote_storage_enable: bool,
     /// `retention.bytes`; -1 means no limit.
@@ -339,6 +349,9 @@ impl Resolved<'_> {
             local_retention_ms: tiered::local_limit(self, "local.retention.ms", "retention.ms"),
             max_compaction_lag_ms: self.long("max.compaction.lag.ms"),
             max_message_bytes: self.int("max.message.bytes"),
+            max_decompressed_message_bytes: Some(self.int("max.decompressed.message.bytes"))
+                .filter(|max| *max < JAVA_ARRAY_LENGTH_MAX),
+            takes_dead_letters: self.flag("errors.deadletterqueue.group.enable"),
             message_timestamp_after_max_ms: self.long("message.timestamp.after.max.ms"),
             message_timestamp_before_max_ms: self.long("message.timestamp.before.max.ms"),
             message_timestamp_type: match self.text("message.timestamp.type") {
@@ -353,6 +366,8 @@ impl Resolved<'_> {
             min_insync_replicas: self.int("min.insync.replicas"),
             preallocate: self.flag("preallocate"),
             remote_copy_disable: self.flag("remote.log.copy.disable"),
+            remote_copy_lag_bytes: tiered::copy_lag(self, tiered::COPY_LAG_BYTES),
+            remote_copy_lag_ms: tiered::copy_lag(self, tiered::COPY_LAG_MS),
             remote_storage_enable: tiered::is_enabled(self),
             retention_bytes: self.long("retention.bytes"),
             retention_ms: self.long("retention.ms"),

@@ -19,6 +19,10 @@ pub enum TimestampType {
 pub struct TieredConfig {
     /// Segments are uploaded, and stay until they are. False with `remote.log.copy.disable`.
     pub copies: bool,
+    /// `remote.copy.lag.ms`; negative if age never starts an upload.
+    pub copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`; negative if size never starts an upload.
+    pub copy_lag_bytes: i64,
     /// `retention.ms` of both tiers together; -1 means no limit.
     pub retention_ms: i64,
     /// `retention.bytes` of both tiers together; -1 means no limit.
@@ -42,6 +46,8 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// `max.message.bytes`: the largest batch taken from a client, as sent, header included.
     pub max_message_bytes: u32,
+    /// `max.decompressed.message.bytes`, if it is set.
+    pub max_decompressed_message_bytes: Option<i32>,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
     /// `message.timestamp.before.max.ms`: how far in the past a record may be dated.
@@ -117,6 +123,7 @@ impl Default for LogConfig {
             segment_index_bytes: 10 << 20,
             index_interval_bytes: 4096,
             max_message_bytes: 1_048_588,
+            max_decompressed_message_bytes: None,
             timestamp_type: TimestampType::CreateTime,
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: 3_600_000,

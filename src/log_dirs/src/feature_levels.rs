@@ -11,7 +11,7 @@ const FEATURES: [(&str, &[i16]); 6] = [
     ("transaction.version", &[24, 24]),
     ("group.version", &[22]),
     ("eligible.leader.replicas.version", &[26]),
-    ("share.version", &[28]),
+    ("share.version", &[28, 31]),
     ("streams.version", &[29]),
 ];
 

@@ -2,10 +2,7 @@
 
 use super::feature_levels::levels_of;
 use corelog_metadata::MetadataRecord;
-use corelog_metadata::features::{
-    ELR_VERSION, GROUP_VERSION, GROUP_VERSION_CONSUMER, REGISTERED, SHARE_VERSION, SHARE_VERSION_GROUPS,
-    STREAMS_VERSION, STREAMS_VERSION_GROUPS, SupportedFeature, TRANSACTION_VERSION,
-};
+use corelog_metadata::features::{ELR_VERSION, METADATA_VERSION_DEFAULT, REGISTERED, SupportedFeature, is_served};
 use corelog_metadata::store::bootstrap_records;
 
 const METADATA_VERSION: &str = "metadata.version";
@@ -47,25 +44,20 @@ pub struct Release {
 }
 
 /// All that Kafka 4 takes; the levels follow one another from 7.
-const NAMES: [&str; 24] = [
+const NAMES: [&str; 27] = [
     "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1",
     "3.7-IV2", "3.7-IV3", "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0",
-    "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0",
+    "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0", "4.4-IV0", "4.4-IV1", "4.4-IV2",
 ];
 const FIRST_LEVEL: i16 = 7;
-
-/// What a new cluster finalizes where nothing is asked for: feature, level, and the `metadata.version` from which Kafka
-/// does so (`Feature.defaultLevel`). Only features whose APIs are served.
-const DEFAULTS: &[(&str, i16, i16)] = &[
-    (GROUP_VERSION, GROUP_VERSION_CONSUMER, 22),
-    (TRANSACTION_VERSION, 2, 24),
-    (SHARE_VERSION, SHARE_VERSION_GROUPS, 28),
-    (STREAMS_VERSION, STREAMS_VERSION_GROUPS, 29),
-];
 
 impl Release {
     /// The newest.
     pub const LATEST: Self = Self { level: FIRST_LEVEL + NAMES.len() as i16 - 1, name: NAMES[NAMES.len() - 1] };
+
+    /// That of a new directory.
+    pub const DEFAULT: Self =
+        Self { level: METADATA_VERSION_DEFAULT, name: NAMES[(METADATA_VERSION_DEFAULT - FIRST_LEVEL) as usize] };
 
     /// By level.
     pub fn by_level(level: i16) -> Option<Self> {
@@ -86,8 +78,9 @@ impl Release {
     pub fn bootstrap_records(self, features: &[(String, i16)]) -> Vec<MetadataRecord> {
         let mut all: Vec<(&str, i16)> = features.iter().map(|(name, level)| (name.as_str(), *level)).collect();
         let given = |name: &str| features.iter().any(|(other, _)| other == name);
-        let due = DEFAULTS.iter().filter(|(name, _, since)| self.level >= *since && !given(name));
-        all.extend(due.map(|(name, level, _)| (*name, *level)));
+        for default in levels_of(self).filter(|(name, _)| is_served(name) && !given(name)) {
+            all.push(default);
+        }
         all.push((METADATA_VERSION, self.level));
         bootstrap_records(&all)
     }
@@ -108,7 +101,7 @@ impl Features {
     /// Reads and checks both flags.
     pub fn read(release: Option<&str>, given: &[(String, String)]) -> Result<Self, FeatureError> {
         let mut read = Self {
-            release: release.map_or(Ok(Release::LATEST), Release::by_name)?,
+            release: release.map_or(Ok(Release::DEFAULT), Release::by_name)?,
             kraft_version: None,
             others: Vec::new(),
         };
@@ -162,7 +155,7 @@ mod tests {
         for (level, name) in [(7, "3.3-IV3"), (25, "4.0-IV3"), (27, "4.1-IV1"), (29, "4.2-IV1"), (30, "4.3-IV0")] {
             assert_eq!(Release::by_level(level), Some(Release { level, name }));
         }
-        assert_eq!((Release::by_level(6), Release::by_level(31)), (None, None));
+        assert_eq!((Release::by_level(6), Release::by_level(34)), (None, None));
     }
 
     #[test]

@@ -203,7 +203,7 @@ fn format_first(config: &Config, look: &Look, now: TimestampMs) -> Result<Vec<St
         return Err(OpenError::NotFormatted { advice: not_formatted(config, first, "exists, but") });
     }
     let _locks = lock_all(&look.unformatted)?;
-    let release = Release::LATEST;
+    let release = Release::DEFAULT;
     let request = FormatRequest {
         config,
         cluster_id: random_uuid().to_string(),

@@ -11,8 +11,10 @@ pub struct SupportedFeature {
     pub max: i16,
 }
 
-/// The `metadata.version` a new directory is formatted with: 4.3-IV0, the newest of Apache Kafka 4.3.
-pub const METADATA_VERSION_LATEST: i16 = 30;
+/// The highest `metadata.version`: 4.4-IV2.
+pub const METADATA_VERSION_LATEST: i16 = 33;
+/// What a new directory gets: 4.3-IV0, which Apache Kafka 4.3 and every release of corelog open.
+pub const METADATA_VERSION_DEFAULT: i16 = 30;
 /// The lowest `metadata.version` whose log can be read: 3.3-IV3, as in Apache Kafka 4.
 pub const METADATA_VERSION_MIN: i16 = 7;
 /// From this `metadata.version` on (3.6-IV1) the log may hold metadata transactions.
@@ -23,6 +25,10 @@ pub const METADATA_VERSION_CONTROLLER_REGISTRATION: i16 = 15;
 pub const METADATA_VERSION_DIRECTORIES: i16 = 17;
 /// From this `metadata.version` on (4.3-IV0) log directories can be cordoned.
 pub const METADATA_VERSION_CORDONING: i16 = 30;
+/// From this `metadata.version` on (4.4-IV1) the host of an ACL can be a subnet.
+pub const METADATA_VERSION_CIDR_ACLS: i16 = 32;
+/// From this `metadata.version` on (4.4-IV2) controllers can be unregistered.
+pub const METADATA_VERSION_CONTROLLER_UNREGISTRATION: i16 = 33;
 
 /// The feature under which replicas that leave a too small ISR stay eligible as leaders (KIP-966).
 pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
@@ -42,6 +48,8 @@ pub const GROUP_VERSION_CONSUMER: i16 = 1;
 pub const SHARE_VERSION: &str = "share.version";
 /// The level at which they are.
 pub const SHARE_VERSION_GROUPS: i16 = 1;
+/// The level from which a group can have a dead-letter topic (KIP-1191).
+pub const SHARE_VERSION_DEAD_LETTERS: i16 = 2;
 
 /// The feature under which streams groups (KIP-1071) are served.
 pub const STREAMS_VERSION: &str = "streams.version";
@@ -53,7 +61,7 @@ pub const STREAMS_VERSION_GROUPS: i16 = 1;
 pub const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature { name: GROUP_VERSION, min: 0, max: GROUP_VERSION_CONSUMER },
     SupportedFeature { name: "metadata.version", min: METADATA_VERSION_MIN, max: METADATA_VERSION_LATEST },
-    SupportedFeature { name: SHARE_VERSION, min: 0, max: SHARE_VERSION_GROUPS },
+    SupportedFeature { name: SHARE_VERSION, min: 0, max: SHARE_VERSION_DEAD_LETTERS },
     SupportedFeature { name: STREAMS_VERSION, min: 0, max: STREAMS_VERSION_GROUPS },
     SupportedFeature { name: TRANSACTION_VERSION, min: 0, max: 2 },
 ];
@@ -63,13 +71,13 @@ pub const SUPPORTED: &[SupportedFeature] = &[
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// What a broker declares in its registration: every level the metadata log may have finalized, because a controller
-/// refuses a broker that leaves one out. The same ranges as Apache Kafka 4.3.
+/// refuses a broker that leaves one out. The same ranges as Apache Kafka 4.4.
 pub const REGISTERED: &[SupportedFeature] = &[
     SupportedFeature { name: ELR_VERSION, min: 0, max: 1 },
     SupportedFeature { name: "group.version", min: 0, max: 1 },
     SupportedFeature { name: KRAFT_VERSION, min: 0, max: 1 },
     SupportedFeature { name: "metadata.version", min: METADATA_VERSION_MIN, max: METADATA_VERSION_LATEST },
-    SupportedFeature { name: "share.version", min: 0, max: 1 },
+    SupportedFeature { name: SHARE_VERSION, min: 0, max: SHARE_VERSION_DEAD_LETTERS },
     SupportedFeature { name: STREAMS_VERSION, min: 0, max: STREAMS_VERSION_GROUPS },
     SupportedFeature { name: TRANSACTION_VERSION, min: 0, max: 2 },
 ];

@@ -18,9 +18,10 @@ pub fn messages(messages: &[Message], extended: &[Message]) -> String {
     catalog(messages, &mut out);
     requests(messages, &mut out);
     request_codecs(messages, extended, &mut out);
-    out.push_str("/// Messages with corelog's own tagged fields, for use between its nodes. Not a stable interface.\n");
+    out.push_str("/// Messages with later versions and with corelog's own tagged fields. Not a stable interface.\n");
     out.push_str("#[doc(hidden)]\npub mod extended {\n");
     modules(extended, &mut out);
+    catalog(extended, &mut out);
     requests(extended, &mut out);
     out + "}\n"
 }
@@ -58,15 +59,15 @@ fn request_codecs(messages: &[Message], extended: &[Message], out: &mut String) 
     out.push_str("    use crate::{ApiKey, RequestCodec, encode_to_bytes, footprint::measure};\n    match key {\n");
     for response in messages.iter().filter(|message| message.kind == "response") {
         let api = response.name.strip_suffix("Response").expect("a response's name ends in Response");
+        let module = if extended.iter().any(|message| message.name == response.name) { "extended::" } else { "" };
         let error_response = match response.fields.iter().find(|field| field.name == "ErrorCode") {
             None => "|_, _| None".to_string(),
             Some(Field { versions: Versions { low, high }, .. }) => {
                 let rest = if response.fields.len() > 1 { ", ..Default::default()" } else { "" };
-                let encoded = format!("encode_to_bytes(&{api}Response {{ error_code{rest} }}, v).ok()");
+                let encoded = format!("encode_to_bytes(&{module}{api}Response {{ error_code{rest} }}, v).ok()");
                 format!("|error_code, v| {encoded}.filter(|_| ({low}..={high}).contains(&v))")
             }
         };
-        let module = if extended.iter().any(|message| message.name == response.name) { "extended::" } else { "" };
         let _ = writeln!(
             out,
             "        ApiKey::{api} => RequestCodec {{ measure: measure::<{module}{api}Request>, error_response: {error_response} }},"

@@ -23,8 +23,8 @@ pub fn generate(schema_dir: &Path, out_dir: &Path) {
         messages.extend(schema::parse(&std::fs::read_to_string(file).expect("schema file")));
     }
     messages.sort_by(|a, b| a.name.cmp(&b.name));
+    std::fs::write(out_dir.join("shapes.rs"), shapes::emit(&messages)).expect("write shapes.rs");
     let extended: Vec<_> = messages.iter_mut().filter_map(schema::Message::split_off_extended).collect();
     std::fs::write(out_dir.join("messages.rs"), emit::messages(&messages, &extended)).expect("write messages.rs");
     std::fs::write(out_dir.join("api_keys.rs"), api_keys::emit(&messages)).expect("write api_keys.rs");
-    std::fs::write(out_dir.join("shapes.rs"), shapes::emit(&messages)).expect("write shapes.rs");
 }

@@ -14,6 +14,8 @@ pub struct Message {
     pub key: i16,
     pub versions: Versions,
     pub flexible: Versions,
+    /// Later versions are only in `messages::extended`.
+    pub last_stable_version: Option<i16>,
     /// Arrays become `Array<T>`: checked when decoded, read again when iterated, never allocated.
     pub lazy: bool,
     pub fields: Vec<Field>,
@@ -32,18 +34,37 @@ pub struct Field {
     pub tag: Option<u32>,
     pub default: Option<String>,
     pub ignorable: bool,
+    /// Only in `messages::extended`.
+    pub is_extended: bool,
     /// Never in the flexible form (the client id of a request header).
     pub classic: bool,
     pub fields: Vec<Field>,
 }
 
 impl Message {
-    /// Removes the fields that Kafka does not have. Returns the message as it was, if it had any.
-    pub fn split_off_extended(&mut self) -> Option<Self> {
-        let extended = self.clone();
+    /// The message as Kafka has it.
+    pub fn without_own_tags(mut self) -> Self {
         self.fields.retain(|field| field.tag.is_none_or(|tag| tag < FIRST_EXTENSION_TAG));
-        (self.fields.len() < extended.fields.len()).then_some(extended)
+        self
     }
+
+    /// Leaves what the public struct has: a new field would break other programs' struct literals. Returns the whole
+    /// message, if that is more.
+    pub fn split_off_extended(&mut self) -> Option<Self> {
+        let whole = std::mem::replace(self, self.clone().without_own_tags());
+        self.fields.retain(|field| !field.is_extended);
+        if let Some(last) = self.last_stable_version {
+            self.versions.high = last;
+            retain_until(&mut self.fields, last);
+            retain_until(&mut self.shared, last);
+        }
+        (self.versions != whole.versions || self.fields.len() < whole.fields.len()).then_some(whole)
+    }
+}
+
+fn retain_until(fields: &mut Vec<Field>, last_version: i16) {
+    fields.retain(|field| field.versions.low <= last_version);
+    fields.iter_mut().for_each(|field| retain_until(&mut field.fields, last_version));
 }
 
 impl Field {
@@ -83,6 +104,7 @@ fn parse_head(line: &str) -> Message {
         key: -1,
         versions: Versions::NONE,
         flexible: Versions::NONE,
+        last_stable_version: None,
         lazy: false,
         fields: Vec::new(),
         shared: Vec::new(),
@@ -92,6 +114,7 @@ fn parse_head(line: &str) -> Message {
             Some(("key", key)) => message.key = key.parse().expect(line),
             Some(("versions", range)) => message.versions = Versions::parse(range),
             Some(("flexible", range)) => message.flexible = Versions::parse(range),
+            Some(("stable", last)) => message.last_stable_version = Some(last.parse().expect(line)),
             None if word == "lazy" => message.lazy = true,
             _ => panic!("unknown word {word} in {line}"),
         }
@@ -130,6 +153,7 @@ fn parse_field(line: &str) -> Field {
         tag: None,
         default: None,
         ignorable: false,
+        is_extended: false,
         classic: false,
         fields: Vec::new(),
     };
@@ -143,6 +167,7 @@ fn parse_field(line: &str) -> Field {
             }
             Some(("default", value)) => field.default = Some(value.to_string()),
             Some(("flexible", "none")) => field.classic = true,
+            None if word == "extended" => field.is_extended = true,
             None if word == "ignorable" => field.ignorable = true,
             _ => panic!("unknown word {word} in {line}"),
         }

@@ -75,6 +75,11 @@ impl<'a> RecordStream<'a> {
         self.unpacked
     }
 
+    /// The size that the next record claims, without its length field. `None` if there is no such field.
+    pub fn next_record_size(&mut self) -> Result<Option<i32>, DecompressError> {
+        Ok(varint::read_i32(self.fill(VARINT_MAX)?).ok().map(|(size, _)| size))
+    }
+
     /// Makes `wanted` bytes (at most a window) stand in the window, or as many as there are.
     fn fill(&mut self, wanted: usize) -> Result<&[u8], DecompressError> {
         if self.filled - self.at < wanted {

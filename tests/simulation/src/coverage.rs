@@ -38,6 +38,7 @@ pub const REQUIRED: &[&str] = &[
     "power cuts that left records only in a journal",
     "reassignments completed",
     "records acquired by a share consumer",
+    "dead letters of rejected records",
     "records deleted",
     "replicas away for longer than delete.retention.ms",
     "replicas reported as lost",

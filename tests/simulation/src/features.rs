@@ -16,6 +16,8 @@ pub struct Features {
     pub backlog: bool,
     /// Of that topic.
     pub share_group: bool,
+    /// The share group, if there is one, has a dead-letter topic.
+    pub dead_letters: bool,
     /// Between log directories.
     pub moves: bool,
     /// Cleanup policies, segment times, flushing and throttles change.
@@ -33,6 +35,7 @@ impl Features {
             table: situation == Situation::Compaction || one_in(5),
             backlog,
             share_group: backlog && one_in(3),
+            dead_letters: one_in(2),
             moves: one_in(3),
             reconfiguration: one_in(2),
             backups: one_in(8),

@@ -118,7 +118,7 @@ impl Node {
             config: &self.config,
             cluster_id: CLUSTER_ID.into(),
             quorum: quorum.clone(),
-            release: "4.3-IV0",
+            release: "4.4-IV2",
             bootstrap: store::bootstrap_records(&Vec::from_iter(finalized.map(|feature| (feature.name, feature.max)))),
             ignore_formatted: true,
         };

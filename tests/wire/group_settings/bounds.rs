@@ -21,23 +21,22 @@ fn what_is_out_of_bounds_is_refused_in_kafkas_words_and_changes_nothing() {
     alter(&broker, Of::Group(&group), &[("consumer.heartbeat.interval.ms", Some("7000"))]);
     let mut wrong = Vec::new();
     // Below the least and above the most that the broker allows a group.
-    for (key, least, most) in [
-        ("consumer.heartbeat.interval.ms", "9", "15001"),
-        ("consumer.session.timeout.ms", "99", "60001"),
-        ("share.heartbeat.interval.ms", "9", "15001"),
-        ("share.session.timeout.ms", "99", "60001"),
-        ("share.record.lock.duration.ms", "", "60001"),
-        ("share.delivery.count.limit", "", "11"),
-        ("share.partition.max.record.locks", "", "4001"),
-        ("streams.heartbeat.interval.ms", "9", "15001"),
-        ("streams.session.timeout.ms", "99", "60001"),
-        ("consumer.assignment.interval.ms", "", "600001"),
-        ("share.assignment.interval.ms", "", "600001"),
-        ("streams.assignment.interval.ms", "", "600001"),
+    for (key, least, most, range) in [
+        ("consumer.heartbeat.interval.ms", "9", "15001", "10 to 15000"),
+        ("consumer.session.timeout.ms", "99", "60001", "100 to 60000"),
+        ("share.heartbeat.interval.ms", "9", "15001", "10 to 15000"),
+        ("share.session.timeout.ms", "99", "60001", "100 to 60000"),
+        ("share.record.lock.duration.ms", "", "60001", "1000 to 60000"),
+        ("share.delivery.count.limit", "", "11", "2 to 10"),
+        ("share.partition.max.record.locks", "", "4001", "100 to 4000"),
+        ("streams.heartbeat.interval.ms", "9", "15001", "10 to 15000"),
+        ("streams.session.timeout.ms", "99", "60001", "100 to 60000"),
+        ("consumer.assignment.interval.ms", "", "600001", "0 to 600000"),
+        ("share.assignment.interval.ms", "", "600001", "0 to 600000"),
+        ("streams.assignment.interval.ms", "", "600001", "0 to 600000"),
     ] {
-        let (kind, name) = key.split_once('.').expect("a kind");
-        for (value, bound, words) in [(least, "min", "greater"), (most, "max", "less")] {
-            let told = format!("{key} must be {words} than or equal to group.{kind}.{bound}.{name}");
+        for value in [least, most] {
+            let told = format!("{key} must be in the range {range} inclusive.");
             wrong.extend((!value.is_empty()).then_some((key, value, told)));
         }
     }
@@ -46,7 +45,7 @@ fn what_is_out_of_bounds_is_refused_in_kafkas_words_and_changes_nothing() {
                  'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.";
     let level = "Invalid value READ_COMMITTED for configuration share.isolation.level: String must be one of: \
                  read_committed, read_uncommitted";
-    let standby = "streams.num.standby.replicas must be less than or equal to group.streams.max.standby.replicas";
+    let standby = "streams.num.standby.replicas must be less than or equal to 2";
     let session = "consumer.session.timeout.ms must be greater than consumer.heartbeat.interval.ms";
     let lock = "Invalid value 999 for configuration share.record.lock.duration.ms: Value must be at least 1000";
     let unknown = "Unknown group config name: consumer.sesion.timeout.ms";
@@ -144,8 +143,5 @@ fn what_was_set_within_wider_bounds_is_brought_within_narrower_ones() {
     assert_eq!(group_interval.as_deref(), Some("9000"));
     let (error, why) = try_alter(&broker, Of::Group(&consumers), &[("consumer.session.timeout.ms", Some("50000"))]);
     assert_eq!(error, INVALID, "all that is set must be within bounds when any of it changes");
-    assert_eq!(
-        why,
-        "consumer.heartbeat.interval.ms must be less than or equal to group.consumer.max.heartbeat.interval.ms"
-    );
+    assert_eq!(why, "consumer.heartbeat.interval.ms must be in the range 10 to 6000 inclusive.");
 }

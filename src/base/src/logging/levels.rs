@@ -9,8 +9,18 @@ use tracing_subscriber::filter::Targets;
 pub const ROOT: &str = "root";
 /// The `tracing` target of the debug lines that follow a request.
 pub const REQUEST: &str = "corelog::request";
-/// Another name of that logger, for runbooks written for Kafka.
-const KAFKA_REQUEST_LOGGER: &str = "kafka.request.logger";
+/// The loggers of Kafka's stock configuration and the nearest ones here, for runbooks written for Kafka.
+const KAFKA_LOGGERS: [(&str, &str); 9] = [
+    ("kafka", "corelog"),
+    ("kafka.authorizer.logger", "corelog.api.authorization"),
+    ("kafka.log.LogCleaner", "corelog.shard.maintenance"),
+    ("kafka.network.RequestChannel$", "corelog.network"),
+    ("kafka.request.logger", "corelog.request"),
+    ("org.apache.kafka", "corelog"),
+    ("org.apache.kafka.controller", "corelog.controller"),
+    ("org.apache.kafka.storage.internals.log.LogCleaner", "corelog.shard.maintenance"),
+    ("state.change.logger", "corelog.partition"),
+];
 /// The levels a logger may have, in the order of Kafka's error message.
 pub const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
 
@@ -69,7 +79,7 @@ pub fn exists(logger: &str) -> bool {
 }
 
 fn canonical(logger: &str) -> &str {
-    if logger == KAFKA_REQUEST_LOGGER { "corelog.request" } else { logger }
+    KAFKA_LOGGERS.iter().find(|(kafkas, _)| *kafkas == logger).map_or(logger, |(_, own)| own)
 }
 
 /// Reads `LEVEL` and `logger=LEVEL` entries, separated by commas or line breaks.
@@ -130,7 +140,8 @@ impl Levels {
         let listed = LOGGERS
             .iter()
             .map(|name| format!("corelog.{name}"))
-            .chain([ROOT, "corelog", KAFKA_REQUEST_LOGGER].map(String::from));
+            .chain([ROOT, "corelog"].map(String::from))
+            .chain(KAFKA_LOGGERS.map(|(kafkas, _)| kafkas.into()));
         let used = self.used.iter().map(|target| logger_of(target)).filter(|logger| exists(logger));
         let all = listed.chain(used).chain(self.configured.keys().chain(self.live.keys()).cloned());
         all.map(|logger| (logger.clone(), self.level(canonical(&logger)))).collect()
@@ -199,8 +210,9 @@ mod tests {
         let taken = (0..200).filter(|n| levels.change(&format!("corelog.{n}"), Some("INFO")).is_ok());
         assert_eq!(taken.count(), OWN_LEVELS_MAX);
         assert_eq!(levels.change("corelog.0", Some("DEBUG")), Ok("DEBUG"));
+        assert!(KAFKA_LOGGERS.iter().all(|(kafkas, _)| exists(kafkas) && levels.shown().contains_key(*kafkas)));
         let long = format!("corelog.{}", "x".repeat(NAME_BYTES_MAX));
-        for wrong in ["corelogs", "kafka", "corelog.", "corelog.a\nroot", "corelog.a=b", &long] {
+        for wrong in ["corelogs", "kafka.other", "corelog.", "corelog.a\nroot", "corelog.a=b", &long] {
             assert!(!exists(wrong), "{wrong}");
         }
     }

@@ -96,10 +96,11 @@ fn try_write(config: &Config, plan: &Plan) -> Outcome<String> {
     write_logs(config, plan, now)?;
     mark_as_copy(config, false, plan.source.as_ref().map(|(id, _)| id.clone()))?;
     let formatted = store::read_bootstrap_checkpoint(first)?;
-    let mut bootstrap = formatted.unwrap_or_else(|| Release::LATEST.bootstrap_records(&[]));
+    let mut bootstrap = formatted.unwrap_or_else(|| Release::DEFAULT.bootstrap_records(&[]));
     bootstrap.extend(metadata_records(plan));
     store::write_bootstrap_checkpoint(first, bootstrap, now)?;
-    copy_owner(first, &first.join(BOOTSTRAP_CHECKPOINT))?;
+    let written = [first.join(BOOTSTRAP_CHECKPOINT), store::bootstrap_snapshot_path(first)];
+    written.iter().filter(|file| fs::exists(file)).try_for_each(|file| copy_owner(first, file))?;
     locks.iter().try_for_each(DirLock::sync_file_system)?;
     for (dir, identity) in dirs.iter().zip(identities).rev() {
         let (file, identity) =
@@ -116,8 +117,8 @@ fn format_standalone(config: &Config, now: TimestampMs) -> Outcome<()> {
         config,
         cluster_id: random_uuid().to_string(),
         quorum: if has_voters { Quorum::NotInLog } else { Quorum::Standalone },
-        release: Release::LATEST.name,
-        bootstrap: Release::LATEST.bootstrap_records(&[]),
+        release: Release::DEFAULT.name,
+        bootstrap: Release::DEFAULT.bootstrap_records(&[]),
         ignore_formatted: false,
     };
     Ok(format(&request, now).map(drop)?)

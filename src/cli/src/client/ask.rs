@@ -76,6 +76,7 @@ plain! {
     AddPartitionsToTxnRequest => AddPartitionsToTxnResponse upto 3;
     EndTxnRequest => EndTxnResponse upto 4;
     UnregisterBrokerRequest => UnregisterBrokerResponse;
+    UnregisterControllerRequest => UnregisterControllerResponse;
     OffsetCommitRequest => OffsetCommitResponse upto 9;
     OffsetDeleteRequest => OffsetDeleteResponse;
     JoinGroupRequest => JoinGroupResponse;

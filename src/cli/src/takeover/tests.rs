@@ -37,13 +37,13 @@ fn takeover(dir: &Path, more: &[(&str, &str)], line: &[&str]) -> Result<Takeover
 fn formatted(records: Vec<MetadataRecord>) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let config = load(dir.path(), &[]).unwrap();
-    let mut bootstrap = Release::LATEST.bootstrap_records(&[]);
+    let mut bootstrap = Release::DEFAULT.bootstrap_records(&[]);
     bootstrap.extend(records);
     let request = FormatRequest {
         config: &config,
         cluster_id: "c".into(),
         quorum: Quorum::NotInLog,
-        release: Release::LATEST.name,
+        release: Release::DEFAULT.name,
         bootstrap: bootstrap.clone(),
         ignore_formatted: false,
     };

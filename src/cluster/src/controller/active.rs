@@ -7,7 +7,7 @@ use super::partitions::elections;
 use super::recovery::{Recovery, Timeouts};
 use super::{ControllerConfig, Decision, LocalNode, QuorumView, Refusal, delegation_tokens, features};
 use corelog_base::{BrokerId, ErrorCode, Instant, Now};
-use corelog_metadata::features::{ELR_VERSION, METADATA_VERSION_LATEST, METADATA_VERSION_TRANSACTIONS};
+use corelog_metadata::features::{ELR_VERSION, METADATA_VERSION_DEFAULT, METADATA_VERSION_TRANSACTIONS};
 use corelog_metadata::image::METADATA_VERSION;
 use corelog_metadata::{MetadataImage, MetadataRecord};
 use corelog_protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -168,7 +168,7 @@ fn first_records(image: &MetadataImage, node: LocalNode, bootstrap: Vec<Metadata
     let mut draft = Draft::new(image, node);
     draft.extend(bootstrap);
     if draft.image().metadata_version() == 0 {
-        draft.push(FeatureLevelRecord { name: METADATA_VERSION.into(), feature_level: METADATA_VERSION_LATEST });
+        draft.push(FeatureLevelRecord { name: METADATA_VERSION.into(), feature_level: METADATA_VERSION_DEFAULT });
     }
     if draft.image().feature(ELR_VERSION) > 0 {
         draft.extend(features::one_min_isr(draft.image(), node.min_isr));

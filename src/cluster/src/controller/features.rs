@@ -13,7 +13,7 @@ const METADATA: &str = "metadata.version";
 const ELR_METADATA_VERSION_MIN: i16 = 23;
 
 /// The levels of `metadata.version` that changed the form of the log (`MetadataVersion.didMetadataChange`).
-const METADATA_CHANGED: &[i16] = &[7, 8, 11, 13, 14, 15, 17, 23, 30];
+const METADATA_CHANGED: &[i16] = &[7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
 /// How a level may change (`FeatureUpdate.UpgradeType`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use crate::table::{KeyDef, Table, is_kafkas_own};
 use crate::value::{ConfigType, Valid, Value, parse as parse_value};
 
-/// Keys of brokers that may change while they run (`DynamicBrokerConfig.AllDynamicConfigs`, 4.3), sorted.
+/// Keys of brokers that may change while they run (`DynamicBrokerConfig.AllDynamicConfigs`, 4.4), sorted.
 const DYNAMIC: &[&str] = &[
     "background.threads",
     "compression.gzip.level",
@@ -12,6 +12,8 @@ const DYNAMIC: &[&str] = &[
     "compression.zstd.level",
     "config.providers",
     "cordoned.log.dirs",
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "errors.deadletterqueue.topic.name.prefix",
     "follower.fetch.last.tiered.offset.enable",
     "follower.replication.throttled.rate",
     "group.consumer.assignment.interval.ms",
@@ -42,6 +44,8 @@ const DYNAMIC: &[&str] = &[
     "log.message.timestamp.before.max.ms",
     "log.message.timestamp.type",
     "log.preallocate",
+    "log.remote.copy.lag.bytes",
+    "log.remote.copy.lag.ms",
     "log.retention.bytes",
     "log.retention.ms",
     "log.roll.jitter.ms",
@@ -52,6 +56,7 @@ const DYNAMIC: &[&str] = &[
     "max.connections",
     "max.connections.per.ip",
     "max.connections.per.ip.overrides",
+    "max.decompressed.message.bytes",
     "message.max.bytes",
     "metric.reporters",
     "min.insync.replicas",

@@ -79,6 +79,7 @@ fn every_topic_key_with_a_broker_synonym_finds_it() {
             "confluent.key.subject.name.strategy",
             "confluent.value.schema.validation",
             "confluent.value.subject.name.strategy",
+            "errors.deadletterqueue.group.enable",
             "follower.replication.throttled.replicas",
             "leader.replication.throttled.replicas",
             "remote.log.copy.disable",

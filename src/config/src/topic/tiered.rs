@@ -18,6 +18,15 @@ pub(super) fn local_limit(config: &Resolved<'_>, local_key: &str, total_key: &st
     }
 }
 
+/// A key of KIP-1241, and the keys of the retention that bounds it.
+type CopyLagKeys = [&'static str; 3];
+pub(super) const COPY_LAG_BYTES: CopyLagKeys = ["remote.copy.lag.bytes", "local.retention.bytes", "retention.bytes"];
+pub(super) const COPY_LAG_MS: CopyLagKeys = ["remote.copy.lag.ms", "local.retention.ms", "retention.ms"];
+
+pub(super) fn copy_lag(config: &Resolved<'_>, [key, local_key, total_key]: CopyLagKeys) -> i64 {
+    Some(config.long(key)).filter(|lag| *lag >= 0).unwrap_or_else(|| local_limit(config, local_key, total_key))
+}
+
 /// Checks the next configuration of a topic that has tiered storage, or is to get it.
 pub(super) fn check_change(config: &Resolved<'_>) -> Result<(), String> {
     if !is_enabled(config) {
@@ -41,6 +50,12 @@ pub(super) fn check_change(config: &Resolved<'_>) -> Result<(), String> {
         }
         if config.flag("remote.log.copy.disable") {
             return Err(format!("With remote.log.copy.disable=true, local.{key} must be the same as {key}."));
+        }
+    }
+    for [key, local_key, total_key] in [COPY_LAG_BYTES, COPY_LAG_MS] {
+        let (lag, local) = (config.long(key), local_limit(config, local_key, total_key));
+        if (0..lag).contains(&local) {
+            return Err(format!("{key}={lag} must not exceed {local_key}, which is {local}."));
         }
     }
     Ok(())

@@ -10,8 +10,8 @@ use crate::group::offsets::committed::Key;
 use corelog_base::{ErrorCode, Uuid, footprint};
 use corelog_protocol::Str;
 use corelog_protocol::messages::ListGroupsRequest;
-use corelog_protocol::messages::delete_groups_response::DeletableGroupResult;
 use corelog_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
+use corelog_protocol::messages::extended::delete_groups_response::DeletableGroupResult;
 use corelog_protocol::messages::list_groups_response::ListedGroup;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -122,6 +122,7 @@ impl Groups {
                 self.bury(id, step);
             }
             results.push(DeletableGroupResult {
+                error_message: None,
                 group_id: id.clone(),
                 error_code: outcome.err().unwrap_or(ErrorCode::None) as i16,
             });

@@ -228,6 +228,8 @@ pub struct StreamsConfig {
     pub assignment_interval_ms: Bounded,
     /// How many standby tasks each task with state has.
     pub standby_replicas: Bounded,
+    /// The client tags that members should have.
+    pub rack_tags: Vec<String>,
     /// How long a group without members waits for more of them before its first target, in ms.
     pub initial_rebalance_delay_ms: Bounded,
     /// `group.streams.max.size`, in members.
@@ -235,7 +237,7 @@ pub struct StreamsConfig {
 }
 
 /// The numbers of one streams group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsSettings {
     /// `streams.session.timeout.ms`.
     pub session_timeout_ms: i32,
@@ -245,6 +247,8 @@ pub struct StreamsSettings {
     pub assignment_interval_ms: i32,
     /// `streams.num.standby.replicas`.
     pub standby_replicas: i32,
+    /// `streams.rack.aware.assignment.tags`.
+    pub rack_tags: Vec<String>,
     /// `streams.initial.rebalance.delay.ms`.
     pub initial_rebalance_delay_ms: i32,
 }
@@ -260,6 +264,7 @@ impl GroupConfig {
             heartbeat_interval_ms: of(config.heartbeat_interval_ms, "streams.heartbeat.interval.ms"),
             assignment_interval_ms: of(config.assignment_interval_ms, "streams.assignment.interval.ms"),
             standby_replicas: of(config.standby_replicas, "streams.num.standby.replicas"),
+            rack_tags: corelog_config::group::rack_tags(&own).unwrap_or_else(|| config.rack_tags.clone()),
             initial_rebalance_delay_ms: of(config.initial_rebalance_delay_ms, "streams.initial.rebalance.delay.ms"),
         }
     }
@@ -273,6 +278,7 @@ impl From<&corelog_config::StreamsGroupConfig> for StreamsConfig {
             heartbeat_interval_ms: bounded(config.heartbeat_interval_ms),
             assignment_interval_ms: bounded(config.assignment_interval_ms),
             standby_replicas: Bounded { default: config.standby_replicas, min: 0, max: config.standby_replicas_max },
+            rack_tags: config.rack_tags.clone(),
             initial_rebalance_delay_ms: Bounded { default: config.initial_rebalance_delay_ms, min: 0, max: i32::MAX },
             members_per_group_max: usize::try_from(config.max_size).unwrap_or(0),
         }
@@ -286,6 +292,7 @@ impl Default for StreamsConfig {
             heartbeat_interval_ms: Bounded { default: 5_000, min: 5_000, max: 15_000 },
             assignment_interval_ms: Bounded { default: 1_000, min: 0, max: 15_000 },
             standby_replicas: Bounded { default: 0, min: 0, max: 2 },
+            rack_tags: Vec::new(),
             initial_rebalance_delay_ms: Bounded { default: 3_000, min: 0, max: i32::MAX },
             members_per_group_max: i32::MAX as usize,
         }

@@ -29,15 +29,17 @@ pub enum AcknowledgeError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Becomes(RecordState),
+    Reject,
     Renew,
 }
 
 impl Verdict {
     fn of(kind: i8) -> Option<Self> {
         match kind {
-            0 | 3 => Some(Self::Becomes(RecordState::Archived)),
+            0 => Some(Self::Becomes(RecordState::Archived)),
             1 => Some(Self::Becomes(RecordState::Acknowledged)),
             2 => Some(Self::Becomes(RecordState::Available)),
+            3 => Some(Self::Reject),
             4 => Some(Self::Renew),
             _ => None,
         }
@@ -116,7 +118,8 @@ impl SharePartition {
             }
             for key in self.runs.isolate(first, last) {
                 match verdict {
-                    Verdict::Becomes(state) => self.set_free(id, key, state, false),
+                    Verdict::Becomes(state) => self.set_free(id, key, state),
+                    Verdict::Reject => self.set_free(id, key, self.limits.given_up(true)),
                     Verdict::Renew => {
                         let until = now.plus(self.limits.lock_duration);
                         self.runs.change(key, |run| {

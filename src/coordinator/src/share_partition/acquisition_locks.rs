@@ -6,7 +6,8 @@ use super::transition::{Write, freed};
 use corelog_base::{Instant, Offset};
 
 impl SharePartition {
-    /// The session of `member` ends: what it holds can be delivered again, and this delivery does not count.
+    /// The session of `member` ends: what it holds can be delivered again. This delivery counts, or a record that
+    /// crashes its consumer would be delivered for ever.
     pub fn release(&mut self, member: &str) -> Option<Write> {
         let id = self.begin();
         let held: Vec<(Offset, Offset)> = self
@@ -17,7 +18,7 @@ impl SharePartition {
             .collect();
         for (first, last) in held {
             for (key, state) in self.split_at_start(first, last) {
-                self.set_free(id, key, state, true);
+                self.set_free(id, key, state);
             }
         }
         self.write(id)
@@ -31,14 +32,14 @@ impl SharePartition {
             return None;
         }
         let id = self.begin();
-        let max = self.limits.delivery_count_max;
+        let limits = self.limits;
         let mut batches = Vec::with_capacity(expired.len());
         for first in expired {
             let Some(last) = self.runs.get(first).map(|run| run.last) else { continue };
             for (key, state) in self.split_at_start(first, last) {
                 self.runs.change(key, |run| {
                     run.hold = None;
-                    run.state = freed(state, run.delivery_count, max, false);
+                    run.state = freed(state, run.delivery_count, &limits);
                     batches.push(StateBatch {
                         first: key,
                         last: run.last,

@@ -7,6 +7,7 @@
 mod acknowledge;
 mod acquire;
 mod acquisition_locks;
+mod dead_letters;
 mod partition;
 mod runs;
 mod state;
@@ -16,6 +17,7 @@ mod transition;
 
 pub use acknowledge::{AcknowledgeError, AcknowledgementBatch};
 pub use acquire::{AcquireAsk, AcquireMode, Acquired, LogBatch};
+pub use dead_letters::DeadLetters;
 pub use partition::{Limits, SharePartition};
 pub use state::{RecordState, StateBatch};
 pub use transition::{TransitionId, Write};

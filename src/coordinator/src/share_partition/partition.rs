@@ -18,9 +18,16 @@ pub struct Limits {
     pub lock_duration: Duration,
     /// `share.renew.acknowledge.enable`: members may prolong locks.
     pub renews: bool,
+    /// Records that are given up get a dead letter before they are archived.
+    pub has_dead_letters: bool,
 }
 
 impl Limits {
+    /// The state of a record that is rejected, or was delivered too often.
+    pub(super) fn given_up(&self, was_rejected: bool) -> RecordState {
+        if self.has_dead_letters { RecordState::Archiving { was_rejected } } else { RecordState::Archived }
+    }
+
     /// From this delivery count on a record is delivered with ever fewer others, so that one bad record does not take
     /// its neighbours with it.
     pub(super) fn throttle_from(&self) -> i16 {

@@ -22,8 +22,6 @@ pub struct Transition {
     pub id: TransitionId,
     /// The hold before.
     pub hold: Hold,
-    /// The delivery count before.
-    pub delivery_count: i16,
 }
 
 /// Offsets next to one another in the same state.

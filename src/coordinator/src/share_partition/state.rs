@@ -11,6 +11,8 @@ pub enum RecordState {
     Acquired,
     /// Accepted; for ever.
     Acknowledged,
+    /// Waits for its dead letter to be written (KIP-1191). Only the state is persisted, not the cause.
+    Archiving { was_rejected: bool },
     /// Rejected, delivered too often, or not in the log; for ever.
     Archived,
 }
@@ -22,6 +24,7 @@ impl RecordState {
             Self::Available => 0,
             Self::Acquired => 1,
             Self::Acknowledged => 2,
+            Self::Archiving { .. } => 3,
             Self::Archived => 4,
         }
     }
@@ -32,6 +35,7 @@ impl RecordState {
             0 => Some(Self::Available),
             1 => Some(Self::Acquired),
             2 => Some(Self::Acknowledged),
+            3 => Some(Self::Archiving { was_rejected: false }),
             4 => Some(Self::Archived),
             _ => None,
         }

@@ -1,7 +1,7 @@
 //! New states that are being persisted: they hold when the write succeeded, and are taken back when it did not
 //! (`SharePartition.rollbackOrProcessStateUpdates`).
 
-use super::partition::SharePartition;
+use super::partition::{Limits, SharePartition};
 use super::runs::Transition;
 use super::state::{RecordState, StateBatch};
 use corelog_base::{Instant, Offset};
@@ -29,17 +29,14 @@ impl SharePartition {
         self.last_transition
     }
 
-    /// Takes the records of the run at `first` out of their hold, into `state`; `decrease` takes this delivery back.
-    pub(super) fn set_free(&mut self, id: TransitionId, first: Offset, state: RecordState, decrease: bool) {
-        let max = self.limits.delivery_count_max;
+    /// Takes the records of the run at `first` out of their hold, into `state`.
+    pub(super) fn set_free(&mut self, id: TransitionId, first: Offset, state: RecordState) {
+        let limits = self.limits;
         let mut range = None;
         self.runs.change(first, |run| {
             let Some(hold) = run.hold.take() else { return };
-            run.transition = Some(Transition { id, hold, delivery_count: run.delivery_count });
-            run.state = freed(state, run.delivery_count, max, decrease);
-            if decrease && run.state != RecordState::Archived {
-                run.delivery_count = (run.delivery_count - 1).max(0);
-            }
+            run.transition = Some(Transition { id, hold });
+            run.state = freed(state, run.delivery_count, &limits);
             range = Some((first, run.last));
         });
         if let Some(range) = range {
@@ -82,18 +79,17 @@ impl SharePartition {
 
     /// Ends a transition: keeps the new states, or goes back to the old ones.
     pub(super) fn settle(&mut self, id: TransitionId, keep: bool, now: Instant) -> bool {
-        let max = self.limits.delivery_count_max;
+        let limits = self.limits;
         let mut available = false;
         for (first, last) in self.transitions.remove(&id).unwrap_or_default() {
             for key in self.runs.overlapping(first, last) {
                 self.runs.change(key, |run| {
                     let Some(before) = run.transition.take_if(|t| t.id == id) else { return };
                     if !keep {
-                        run.delivery_count = before.delivery_count;
                         if before.hold.until > now {
                             (run.state, run.hold) = (RecordState::Acquired, Some(before.hold));
                         } else {
-                            run.state = freed(RecordState::Available, run.delivery_count, max, false);
+                            run.state = freed(RecordState::Available, run.delivery_count, &limits);
                         }
                     }
                     available |= run.state == RecordState::Available;
@@ -111,9 +107,9 @@ fn follows(last: &StateBatch, next: &StateBatch) -> bool {
 }
 
 /// What has been delivered as often as allowed is archived instead of delivered again.
-pub(super) fn freed(state: RecordState, delivery_count: i16, max: i16, decrease: bool) -> RecordState {
+pub(super) fn freed(state: RecordState, delivery_count: i16, limits: &Limits) -> RecordState {
     match state {
-        RecordState::Available if !decrease && delivery_count >= max => RecordState::Archived,
+        RecordState::Available if delivery_count >= limits.delivery_count_max => limits.given_up(false),
         other => other,
     }
 }

@@ -189,7 +189,8 @@ fn is_trusted(header: &BatchHeader, terms: Terms, config: &LogConfig) -> bool {
             config.timestamp_before_max_ms == i64::MAX && ahead <= config.timestamp_after_max_ms
         }
     };
-    config.trust_compressed && !config.compact && !header.is_log_append_time() && in_time
+    let checks_records = config.compact || config.max_decompressed_message_bytes.is_some();
+    config.trust_compressed && !checks_records && !header.is_log_append_time() && in_time
 }
 
 /// Walks uncompressed records: framing, keys, timestamps. Gives the largest timestamp.
@@ -239,7 +240,14 @@ fn validate_packed(
     }
     let mut expected = 0;
     let mut consecutive = true;
-    while let Some(head) = stream.next_record().map_err(failed)? {
+    loop {
+        if let Some(max) = config.max_decompressed_message_bytes
+            && let Some(size) = stream.next_record_size().map_err(failed)?.filter(|size| *size > max)
+        {
+            let cause = format!("A record of {size} bytes exceeds max.decompressed.message.bytes={max}");
+            return Err(AppendError::InvalidRecords(cause).into());
+        }
+        let Some(head) = stream.next_record().map_err(failed)? else { break };
         checks.see(head.timestamp_delta, head.offset_delta, head.key_len, head.value_len);
         if reads_schemas {
             schemas.see(stream.schema_ids());

@@ -80,6 +80,17 @@ impl Log {
         })
     }
 
+    /// Whether `remote.copy.lag.ms` and `remote.copy.lag.bytes` both hold back the next upload (KIP-1241).
+    pub fn is_upload_delayed(&self, now: TimestampMs) -> bool {
+        let Some(tiered) = self.config.tiered.filter(|it| it.copy_lag_ms != 0) else { return false };
+        let segment = &self.segments[self.segment_index(self.uploaded_end())];
+        let age_ms = now.0.saturating_sub(segment.age().unwrap_or(segment.written.created).0);
+        // A timestamp in the future must not keep a segment from the store.
+        let is_old = tiered.copy_lag_ms > 0 && !(0..tiered.copy_lag_ms).contains(&age_ms);
+        let newer_bytes = self.bytes_not_tiered() - u64::from(segment.written.size);
+        !is_old && u64::try_from(tiered.copy_lag_bytes).ok().is_none_or(|lag| newer_bytes < lag)
+    }
+
     fn upload_index(&self, last_stable: Offset) -> Option<usize> {
         let is_usable = self.is_copied() && !self.is_offline() && !self.is_replacing();
         let index = self.segment_index(self.tiered_offsets().filter(|_| is_usable)?.end);

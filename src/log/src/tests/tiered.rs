@@ -14,7 +14,8 @@ const LATER: Now = Now { mono: Instant(0), wall: TimestampMs(NOW_MS + 60_000) };
 
 /// Each batch is a segment of its own, and has expired locally at [`LATER`].
 fn config() -> LogConfig {
-    let tiered = Some(TieredConfig { copies: true, retention_ms: -1, retention_bytes: -1 });
+    let tiered =
+        Some(TieredConfig { copies: true, copy_lag_ms: 0, copy_lag_bytes: -1, retention_ms: -1, retention_bytes: -1 });
     LogConfig { segment_bytes: 140, retention_ms: 1000, tiered, ..LogConfig::default() }
 }
 

@@ -84,7 +84,8 @@ impl MetadataImage {
             | R::ZkMigrationState(_)
             | R::RemoveUserScramCredential(_)
             | R::RemoveDelegationToken(_)
-            | R::RegisterController(_) => {
+            | R::RegisterController(_)
+            | R::UnregisterController(_) => {
                 retained::keep(Arc::make_mut(&mut self.retained), record);
             }
         }

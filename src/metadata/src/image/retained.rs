@@ -28,6 +28,7 @@ pub fn keep(retained: &mut Retained, record: &MetadataRecord) -> bool {
         R::ClientQuota(r) if r.remove => quota_key(r),
         R::RemoveUserScramCredential(r) => RetainedKey::Scram(r.name.to_string(), r.mechanism),
         R::RemoveDelegationToken(r) => RetainedKey::Token(r.token_id.to_string()),
+        R::UnregisterController(r) => RetainedKey::Controller(r.controller_id),
         _ => return put(retained, record),
     };
     retained.remove(&removed);

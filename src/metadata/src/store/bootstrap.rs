@@ -4,27 +4,27 @@
 use super::batch::ControlRecord;
 use super::checkpoint::{self, Content, SnapshotId};
 use super::{METADATA_PARTITION_DIR, StoreError};
-use crate::features::METADATA_VERSION_LATEST;
+use crate::features::METADATA_VERSION_DEFAULT;
 use crate::image::METADATA_VERSION;
 use crate::record::MetadataRecord;
 use corelog_base::{LeaderEpoch, TimestampMs, Uuid};
 use corelog_protocol::messages::{ConfigRecord, FeatureLevelRecord, KRaftVersionRecord, VotersRecord, voters_record};
 use corelog_ring::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The file's name in each log directory.
 pub const BOOTSTRAP_CHECKPOINT: &str = "bootstrap.checkpoint";
 /// The feature with which Kafka also fixes `min.insync.replicas` for the cluster (KIP-966).
 const ELR: &str = "eligible.leader.replicas.version";
 
-/// The records of a new cluster: finalized features, `metadata.version` first (the newest where none is given), the
+/// The records of a new cluster: finalized features, `metadata.version` first (the default where none is given), the
 /// others by name; levels of 0 are left out.
 pub fn bootstrap_records(features: &[(&str, i16)]) -> Vec<MetadataRecord> {
     let level = |name: &str, level: i16| FeatureLevelRecord { name: name.into(), feature_level: level }.into();
     let given = features.iter().find(|(name, _)| *name == METADATA_VERSION).map(|(_, level)| *level);
     let mut others: Vec<_> = features.iter().filter(|(name, level)| *name != METADATA_VERSION && *level != 0).collect();
     others.sort();
-    let mut records = vec![level(METADATA_VERSION, given.unwrap_or(METADATA_VERSION_LATEST))];
+    let mut records = vec![level(METADATA_VERSION, given.unwrap_or(METADATA_VERSION_DEFAULT))];
     records.extend(others.iter().map(|(name, at)| level(name, *at)));
     records
 }
@@ -40,19 +40,37 @@ pub fn write_bootstrap_checkpoint(
     let content = Content { last_timestamp: TimestampMs(0), control: Vec::new(), records };
     let bytes = checkpoint::encode(&content, LeaderEpoch(0), now, version)?;
     let path = dir.join(BOOTSTRAP_CHECKPOINT);
+    fs::write_atomic(&path, &bytes).map_err(|error| StoreError::io(&path, error))?;
+    // Kafka prefers the records of the first snapshot, so the two must agree.
+    let path = bootstrap_snapshot_path(dir);
+    let Some(snapshot) = read_checkpoint(&path)?.filter(|it| !it.records.is_empty()) else { return Ok(()) };
+    let bytes = checkpoint::encode(&Content { records: content.records, ..snapshot }, LeaderEpoch(0), now, version)?;
     fs::write_atomic(&path, &bytes).map_err(|error| StoreError::io(&path, error))
 }
 
-/// Reads `bootstrap.checkpoint`; `None` where there is none. Blocking.
+/// The first snapshot below the metadata log directory `dir`.
+pub fn bootstrap_snapshot_path(dir: &Path) -> PathBuf {
+    dir.join(METADATA_PARTITION_DIR).join(SnapshotId::BOOTSTRAP.file_name())
+}
+
+/// The records that formatting has left: in `bootstrap.checkpoint` or, since Kafka 4.4, in the first snapshot
+/// (KIP-1170). Blocking.
 pub fn read_bootstrap_checkpoint(dir: &Path) -> Result<Option<Vec<MetadataRecord>>, StoreError> {
-    let path = dir.join(BOOTSTRAP_CHECKPOINT);
-    let bytes = match fs::read(&path) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(StoreError::io(&path, error)),
+    let content = match read_checkpoint(&dir.join(BOOTSTRAP_CHECKPOINT))? {
+        None => read_checkpoint(&bootstrap_snapshot_path(dir))?.filter(|it| !it.records.is_empty()),
+        found => found,
     };
-    let content = checkpoint::decode(&bytes).map_err(|error| StoreError::Damaged(path, error.to_string()))?;
-    Ok(Some(content.records))
+    Ok(content.map(|content| content.records))
+}
+
+fn read_checkpoint(path: &Path) -> Result<Option<Content>, StoreError> {
+    match fs::read(path) {
+        Ok(bytes) => {
+            checkpoint::decode(&bytes).map(Some).map_err(|error| StoreError::Damaged(path.into(), error.to_string()))
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(StoreError::io(path, error)),
+    }
 }
 
 /// One voter of a quorum that keeps its voters in the log.
@@ -92,7 +110,7 @@ pub(super) fn voters_control(voters: &[Voter]) -> Vec<ControlRecord> {
 /// metadata log directory `dir`. Blocking.
 pub fn write_voters_checkpoint(dir: &Path, voters: &[Voter], now: TimestampMs) -> Result<(), StoreError> {
     let content = Content { last_timestamp: now, control: voters_control(voters), records: Vec::new() };
-    let bytes = checkpoint::encode(&content, LeaderEpoch(0), now, METADATA_VERSION_LATEST)?;
+    let bytes = checkpoint::encode(&content, LeaderEpoch(0), now, METADATA_VERSION_DEFAULT)?;
     let dir = dir.join(METADATA_PARTITION_DIR);
     fs::create_dir_all(&dir).map_err(|error| StoreError::io(&dir, error))?;
     let path = dir.join(SnapshotId::BOOTSTRAP.file_name());
@@ -113,11 +131,11 @@ pub fn first_records(bootstrap: Vec<MetadataRecord>, min_insync_replicas: i32) -
     records
 }
 
-/// The `metadata.version` that `records` finalize; the newest where they say nothing.
+/// The `metadata.version` that `records` finalize; the default where they say nothing.
 pub fn metadata_version_of(records: &[MetadataRecord]) -> i16 {
     let level = |record: &MetadataRecord| match record {
         MetadataRecord::FeatureLevel(r) if *r.name == *METADATA_VERSION => Some(r.feature_level),
         _ => None,
     };
-    records.iter().find_map(level).unwrap_or(METADATA_VERSION_LATEST)
+    records.iter().find_map(level).unwrap_or(METADATA_VERSION_DEFAULT)
 }

@@ -9,6 +9,7 @@ use super::{METADATA_PARTITION_DIR, MetadataLog, Peeked, StoreConfig, StoreError
 use crate::features::{METADATA_VERSION_LATEST, METADATA_VERSION_MIN};
 use crate::image::{MetadataImage, Provenance};
 use crate::loader::Loader;
+use crate::record::MetadataRecord;
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{LeaderEpoch, Now, Offset, TimestampMs, TopicPartition, Uuid};
 use corelog_log::format::files::{FileKind, write_partition_metadata};
@@ -117,10 +118,25 @@ pub(super) fn newest_snapshot(dir: &Path, kraft: &mut KRaftState) -> Result<(Loa
             epoch: id.epoch,
             timestamp: TimestampMs(content.last_timestamp.0),
         };
-        loader.apply(&content.records, end)?;
+        // The first snapshot's records are not metadata until a leader has written them to the log.
+        let is_committed =
+            id != SnapshotId::BOOTSTRAP || (!content.records.is_empty() && skips_bootstrap_records(dir)?);
+        loader.apply(if is_committed { &content.records } else { &[] }, end)?;
         return Ok((loader, Some(id)));
     }
     Ok((Loader::default(), None))
+}
+
+/// Whether the log builds on the first snapshot's records without repeating them, as corelog 0.2.0 wrote it.
+fn skips_bootstrap_records(dir: &Path) -> Result<bool, StoreError> {
+    for base in segments_from(dir, Offset::ZERO)? {
+        let path = FileKind::Log.path(dir, base);
+        let bytes = fs::read(&path).map_err(|error| StoreError::io(&path, error))?;
+        if let Some(first) = batch::decode(&bytes).map_while(Result::ok).flat_map(|batch| batch.records).next() {
+            return Ok(!matches!(first, MetadataRecord::BeginTransaction(_) | MetadataRecord::FeatureLevel(_)));
+        }
+    }
+    Ok(false)
 }
 
 /// The base offsets of the segments that hold `from` and what follows, in order; all of them where the first begins

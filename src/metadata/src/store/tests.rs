@@ -325,3 +325,21 @@ fn what_was_looked_at_is_not_read_again_unless_it_changed() {
     let replayed = MetadataLog::replay(config(dir.path(), 1), NOW, Some(stale)).unwrap();
     assert_eq!(replayed.image().topic_count(), 2);
 }
+
+#[test]
+fn the_first_snapshots_records_count_only_under_a_log_that_does_not_repeat_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let (snapshot, records) = (bootstrap_snapshot_path(dir.path()), bootstrap_records(&[]));
+    let content = checkpoint::Content { last_timestamp: NOW.wall, control: Vec::new(), records };
+    std::fs::create_dir(snapshot.parent().unwrap()).unwrap();
+    std::fs::write(&snapshot, checkpoint::encode(&content, LeaderEpoch(0), NOW.wall, 30).unwrap()).unwrap();
+    let version = || peek(dir.path()).unwrap().unwrap().image().metadata_version();
+    assert_eq!((version(), read_bootstrap_checkpoint(dir.path()).unwrap()), (0, Some(content.records)));
+
+    // As release 0.2.0 went on.
+    let topic = TopicRecord { name: "t".into(), topic_id: corelog_base::Uuid([7; 16]) };
+    let stamp = batch::Stamp { base: Offset::ZERO, epoch: LeaderEpoch(1), now: NOW.wall };
+    let (_, log) = batch::encode(&[topic.into()], stamp, 30).unwrap().remove(0);
+    std::fs::write(snapshot.with_file_name("00000000000000000000.log"), log).unwrap();
+    assert_eq!(version(), 30);
+}

@@ -71,9 +71,8 @@ impl<'a> Authorizer<'a> {
     }
 
     fn patterns(&self, resource_type: ResourceType) -> impl Iterator<Item = &'a Patterns<Grants>> {
-        let [own, own_host] = self.acls.grants(resource_type, self.principal.as_str(), self.host);
-        let [common, common_host] = self.acls.grants(resource_type, EVERYONE, self.host);
-        [own, own_host, common, common_host].into_iter().flatten()
+        let own = self.acls.grants(resource_type, self.principal.as_str(), self.host);
+        own.chain(self.acls.grants(resource_type, EVERYONE, self.host))
     }
 }
 

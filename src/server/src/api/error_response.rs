@@ -31,6 +31,7 @@ top_level_error! {
     DescribeQuorumRequest(message) => DescribeQuorumResponse { error_message: message }
     UpdateFeaturesRequest(message) => UpdateFeaturesResponse { error_message: message }
     UnregisterBrokerRequest(message) => UnregisterBrokerResponse { error_message: message }
+    UnregisterControllerRequest(message) => UnregisterControllerResponse { error_message: message }
     ListConfigResourcesRequest(_) => ListConfigResourcesResponse {}
     AddRaftVoterRequest(message) => AddRaftVoterResponse { error_message: message }
     RemoveRaftVoterRequest(message) => RemoveRaftVoterResponse { error_message: message }

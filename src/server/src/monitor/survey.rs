@@ -66,6 +66,10 @@ pub struct ShareTraffic {
     /// Records, by [`ACKNOWLEDGE_TYPES`].
     pub acknowledged: [u64; ACKNOWLEDGE_TYPES.len()],
     pub locks_timed_out: u64,
+    /// Records whose dead letter was written.
+    pub dead_letters_written: u64,
+    /// Records that were archived without their dead letter.
+    pub dead_letters_dropped: u64,
 }
 
 /// All that one core tells.
@@ -175,6 +179,8 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
             by_topic: counts.share.requests.by_topic(|id| image.topic_by_id(id).is_some()),
             acknowledged: counts.share.acknowledged.get(),
             locks_timed_out: counts.share.locks_timed_out.get(),
+            dead_letters_written: counts.share.dead_letters_written.get(),
+            dead_letters_dropped: counts.share.dead_letters_dropped.get(),
         },
         fetch_sessions: shard.fetch_sessions.borrow().used_and_slots(),
         fetch_session_evictions: shard.fetch_sessions.borrow().evictions(),

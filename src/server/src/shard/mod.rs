@@ -17,6 +17,7 @@ mod failure;
 pub mod fetch_session;
 pub mod fetch_watch;
 mod image;
+mod leader_client;
 mod listener_stats;
 mod local_services;
 pub mod log_dir_moves;

@@ -91,6 +91,7 @@ impl Shard {
             segment_index_bytes: topic.segment_index_bytes.unsigned_abs(),
             index_interval_bytes: topic.index_interval_bytes.unsigned_abs(),
             max_message_bytes: topic.max_message_bytes.unsigned_abs(),
+            max_decompressed_message_bytes: topic.max_decompressed_message_bytes,
             timestamp_type: match topic.message_timestamp_type {
                 topic::TimestampType::CreateTime => TimestampType::CreateTime,
                 topic::TimestampType::LogAppendTime => TimestampType::LogAppendTime,
@@ -132,7 +133,13 @@ impl Shard {
 fn with_tiering(config: LogConfig, topic: &TopicConfig) -> LogConfig {
     let total = |limit| if topic.cleanup_delete { limit } else { -1 };
     let (retention_ms, retention_bytes) = (total(topic.retention_ms), total(topic.retention_bytes));
-    let tiered = Some(TieredConfig { copies: !topic.remote_copy_disable, retention_ms, retention_bytes });
+    let tiered = Some(TieredConfig {
+        copies: !topic.remote_copy_disable,
+        copy_lag_ms: topic.remote_copy_lag_ms,
+        copy_lag_bytes: topic.remote_copy_lag_bytes,
+        retention_ms,
+        retention_bytes,
+    });
     let config = LogConfig { tiered, compact: false, ..config };
     if topic.remote_copy_disable {
         return config;

@@ -1,11 +1,13 @@
-//! A share consumer of the backlog's first partition, with read_committed. It gets no aborted record, and none that it has accepted.
+//! A share consumer of the backlog's first partition, with read_committed. It gets no aborted record, and none that it has accepted or rejected.
+//! With a dead-letter topic, each record that it has rejected arrives there.
 
 use super::backlog::{self, TOPIC};
 use super::client::{Client, Coordinator};
 use super::reconfiguration::{GROUP_RESOURCE, set};
 use crate::cluster::Cluster;
 use crate::coverage::count;
-use crate::random::{one_in, pick};
+use crate::random::pick;
+use crate::replica_log;
 use crate::wire::status;
 use corelog::base::{BrokerId, ErrorCode, Uuid};
 use corelog::protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
@@ -19,9 +21,29 @@ use std::rc::Rc;
 const GROUP: &str = "sharing";
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const DEAD_LETTER_TOPIC: &str = "dlq.sharing";
+
+/// The leader at which each offset was accepted or rejected, and which of the two.
+type Acknowledged = BTreeMap<i64, (BrokerId, i8)>;
+
+/// A standalone node formats itself, with `share.version` 1.
+fn has_dead_letters(cluster: &Cluster) -> bool {
+    cluster.features.dead_letters && !cluster.is_standalone()
+}
+
+fn is_durable(cluster: &Cluster) -> bool {
+    [TOPIC, "__share_group_state", "__consumer_offsets"].iter().all(|topic| cluster.is_durable(topic, 0))
+}
 
 pub async fn configure(cluster: &Rc<Cluster>) {
-    let configs = [("share.isolation.level", "read_committed"), ("share.auto.offset.reset", "earliest")];
+    let mut configs = vec![("share.isolation.level", "read_committed"), ("share.auto.offset.reset", "earliest")];
+    if has_dead_letters(cluster) {
+        let of_topic = [("errors.deadletterqueue.group.enable", "true"), ("max.message.bytes", pick(&["600", "5000"]))];
+        super::create(cluster, DEAD_LETTER_TOPIC, 1, &of_topic).await;
+        configs.push(("errors.deadletterqueue.topic.name", DEAD_LETTER_TOPIC));
+        configs.push(("errors.deadletterqueue.copy.record.enable", pick(&["true", "false"])));
+    }
     Client::new(cluster)
         .retry(async |client| set(client, (GROUP_RESOURCE, GROUP), &configs).await)
         .await
@@ -35,6 +57,33 @@ pub async fn consume(mut client: Client) {
             client.back_off().await;
         }
     }
+    let cluster = client.cluster.clone();
+    accepted.retain(|_, (_, kind)| *kind == REJECT && has_dead_letters(&cluster));
+    while !accepted.is_empty() && is_durable(&cluster) && cluster.is_durable(DEAD_LETTER_TOPIC, 0) {
+        for offset in dead_letters(&cluster) {
+            if accepted.remove(&offset).is_some() {
+                count("dead letters of rejected records");
+            }
+        }
+        // A new leader loads the share partition at its first fetch.
+        if !accepted.is_empty() && session(&mut client, &member, &mut Acknowledged::new()).await.is_err() {
+            client.back_off().await;
+        }
+    }
+}
+
+/// The source offsets of the dead letters on all disks.
+fn dead_letters(cluster: &Cluster) -> Vec<i64> {
+    let mut offsets = Vec::new();
+    for node in cluster.brokers() {
+        let bytes = replica_log::bytes(node.machine, &format!("{DEAD_LETTER_TOPIC}-0"));
+        for batch in record::batches(&bytes).map_while(Result::ok) {
+            let headers = batch.records().map_while(Result::ok).flat_map(|record| record.headers.iter());
+            let values = headers.filter(|it| it.key == b"__dlq.errors.offset").filter_map(|it| it.value);
+            offsets.extend(values.filter_map(|text| str::from_utf8(text).ok()?.parse::<i64>().ok()));
+        }
+    }
+    offsets
 }
 
 async fn join(client: &mut Client, member: &Str) -> Result<(Uuid, BrokerId), ErrorCode> {
@@ -49,11 +98,10 @@ async fn join(client: &mut Client, member: &Str) -> Result<(Uuid, BrokerId), Err
     client.leader_of(TOPIC, 0).await
 }
 
-/// `accepted` has the leader at which each offset was accepted.
-async fn session(client: &mut Client, member: &Str, accepted: &mut BTreeMap<i64, BrokerId>) -> Result<(), ErrorCode> {
+async fn session(client: &mut Client, member: &Str, accepted: &mut Acknowledged) -> Result<(), ErrorCode> {
     let ((topic_id, leader), mut held) = (join(client, member).await?, Vec::new());
     for share_session_epoch in 0..6 {
-        let kind = if one_in(4) { RELEASE } else { ACCEPT };
+        let kind = pick(&[ACCEPT, ACCEPT, RELEASE, REJECT]);
         let acknowledge =
             |&offset| AcknowledgementBatch { first_offset: offset, last_offset: offset, acknowledge_types: vec![kind] };
         let partitions = vec![FetchPartition {
@@ -74,14 +122,13 @@ async fn session(client: &mut Client, member: &Str, accepted: &mut BTreeMap<i64,
         let (response, acknowledged) = (client.send(leader, &request).await?, std::mem::take(&mut held));
         let Some(data) = response.responses.first().and_then(|topic| topic.partitions.first()) else { continue };
         status(data.error_code).and(status(data.acknowledge_error_code))?;
-        accepted.extend(acknowledged.into_iter().filter(|_| kind == ACCEPT).map(|offset| (offset, leader)));
+        accepted.extend(acknowledged.into_iter().filter(|_| kind != RELEASE).map(|offset| (offset, (leader, kind))));
         held.extend(data.acquired_records.iter().flat_map(|range| range.first_offset..=range.last_offset));
         let cluster = &client.cluster;
         // A deposed leader does not know what its successor has recorded.
         let leads = cluster.metadata().partition(TOPIC, 0).is_none_or(|state| state.leader == leader);
-        let is_durable =
-            [TOPIC, "__share_group_state", "__consumer_offsets"].iter().all(|topic| cluster.is_durable(topic, 0));
-        let again = held.iter().find_map(|offset| accepted.get_key_value(offset)).filter(|_| leads && is_durable);
+        let again =
+            held.iter().find_map(|offset| accepted.get_key_value(offset)).filter(|_| leads && is_durable(cluster));
         assert_eq!(again, None, "{TOPIC}-0: broker {leader} delivers an accepted record again");
         let Records::Bytes(bytes) = &data.records else { continue };
         for batch in

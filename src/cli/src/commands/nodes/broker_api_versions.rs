@@ -1,7 +1,7 @@
 //! `corelog broker-api-versions` (`org.apache.kafka.tools.BrokerApiVersionsCommand`).
 
-use crate::client::ClientError;
 use crate::client::cluster::At;
+use crate::client::{ClientError, Cluster};
 use crate::commands::print::json;
 use crate::commands::{Connect, Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
@@ -35,6 +35,11 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     let mut properties = arguments.connect.properties()?;
     properties.entry("request.timeout.ms".into()).or_insert_with(|| TIMEOUT_MS.into());
     let mut cluster = arguments.connect.cluster_with("admin-1", &properties)?;
+    print_versions(&mut cluster, arguments.connect.json(), streams)
+}
+
+/// Asks every node of the kind that `cluster` was bootstrapped with.
+pub(super) fn print_versions(cluster: &mut Cluster, as_json: bool, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     let metadata = cluster.call(|cluster| match cluster.metadata(Some(&[]))? {
         metadata if metadata.brokers.is_empty() => Err(ClientError::Network("no broker is ready yet".into())),
         metadata => Ok(metadata),
@@ -54,7 +59,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         let asked = cluster.ask(At::Broker(id), &request);
         let asked = asked.and_then(|answer| ClientError::check(answer.error_code, None).map(|()| answer));
         match asked {
-            Ok(answer) if arguments.connect.json() => items.push(item(id, &answer.api_keys)),
+            Ok(answer) if as_json => items.push(item(id, &answer.api_keys)),
             Ok(answer) => {
                 let lines = lines(&answer.api_keys);
                 writeln!(streams.out, "{name} -> (\n\t{}\n)", lines.join(",\n\t"))?;
@@ -62,7 +67,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
             Err(error) => writeln!(streams.out, "{name} -> ERROR: {error}")?,
         }
     }
-    if arguments.connect.json() {
+    if as_json {
         json(streams, &Json::Array(items))?;
     }
     Ok(())

@@ -1,18 +1,19 @@
 //! `corelog cluster` (`org.apache.kafka.tools.ClusterTool`).
 
-use crate::client::ClientError;
+use super::broker_api_versions::print_versions;
 use crate::client::cluster::At;
+use crate::client::{ClientError, Cluster};
 use crate::commands::print::{json, text};
 use crate::commands::{ConnectAnyNode, Streams, Style, Tool, ToolError};
 use clap::{Args, Command, FromArgMatches, Subcommand};
 use corelog_protocol::json::Json;
-use corelog_protocol::messages::UnregisterBrokerRequest;
 use corelog_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use corelog_protocol::messages::{UnregisterBrokerRequest, UnregisterControllerRequest};
 
 pub const TOOL: Tool = Tool {
     name: "cluster",
     script: "kafka-cluster.sh",
-    about: "Prints the cluster id, lists endpoints and unregisters brokers",
+    about: "Prints the cluster id, lists endpoints and API versions, and unregisters nodes",
     style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command).mut_subcommands(with_short_flags),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
@@ -35,6 +36,10 @@ enum Action {
     Unregister(Unregister),
     /// Lists the endpoints of brokers or controllers
     ListEndpoints(ListEndpoints),
+    /// Unregisters a controller
+    UnregisterController(Unregister),
+    /// Lists the API versions of brokers or controllers
+    ApiVersions(Plain),
 }
 
 #[derive(Debug, Args)]
@@ -47,7 +52,7 @@ struct Plain {
 struct Unregister {
     #[command(flatten)]
     connect: ConnectAnyNode,
-    /// The broker's id
+    /// The node's id
     #[arg(long, short)]
     id: i32,
 }
@@ -73,7 +78,17 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         Some(Action::ClusterId(plain)) => cluster_id(&plain.connect, streams),
         Some(Action::Unregister(unregister)) => take_out(unregister, streams),
         Some(Action::ListEndpoints(list)) => endpoints(list, streams),
-        None => Err(ToolError::Usage("one of cluster-id, unregister, list-endpoints is needed".into())),
+        Some(Action::UnregisterController(Unregister { connect, id })) => {
+            let result = unregister_controller(&mut connect.cluster("adminclient-1")?, *id);
+            print_unregistration("Controller", *id, result, streams)
+        }
+        Some(Action::ApiVersions(Plain { connect })) => {
+            let mut cluster = connect.cluster("adminclient-1")?;
+            print_versions(&mut cluster, connect.json(), streams)
+        }
+        None => Err(ToolError::Usage(
+            "one of cluster-id, unregister, unregister-controller, list-endpoints, api-versions is needed".into(),
+        )),
     }
 }
 
@@ -96,10 +111,30 @@ fn take_out(unregister: &Unregister, streams: &mut Streams<'_>) -> Result<(), To
         let answer = cluster.ask(At::Controller, &UnregisterBrokerRequest { broker_id: id })?;
         ClientError::check(answer.error_code, answer.error_message.as_deref())
     });
-    match done {
-        Ok(()) => writeln!(streams.out, "Broker {id} is no longer registered.")?,
+    print_unregistration("Broker", id, done, streams)
+}
+
+pub(super) fn unregister_controller(cluster: &mut Cluster, controller_id: i32) -> Result<(), ClientError> {
+    cluster.call(|cluster| {
+        let response = cluster.ask(At::Controller, &UnregisterControllerRequest { controller_id })?;
+        ClientError::check(response.error_code, response.error_message.as_deref())
+    })
+}
+
+fn print_unregistration(
+    role: &str,
+    id: i32,
+    result: Result<(), ClientError>,
+    streams: &mut Streams<'_>,
+) -> Result<(), ToolError> {
+    match result {
+        Ok(()) => writeln!(streams.out, "{role} {id} is no longer registered.")?,
         Err(ClientError::Unsupported(_)) => {
-            writeln!(streams.out, "The target cluster does not support the broker unregistration API.")?;
+            writeln!(
+                streams.out,
+                "The target cluster does not support the {} unregistration API.",
+                role.to_lowercase()
+            )?;
         }
         Err(error) => return Err(ToolError::Failed(error.with_exception())),
     }

@@ -70,7 +70,7 @@ struct Change {
     #[arg(long)]
     dry_run: bool,
     /// With downgrade: proceed even if metadata is lost
-    #[arg(long, id = "unsafe")]
+    #[arg(long = "unsafe", alias = "unsafe-downgrade", id = "unsafe")]
     unsafe_downgrade: bool,
 }
 
@@ -83,7 +83,7 @@ struct Disable {
     #[arg(long)]
     dry_run: bool,
     /// Proceed even if metadata is lost
-    #[arg(long, id = "unsafe")]
+    #[arg(long = "unsafe", alias = "unsafe-downgrade", id = "unsafe")]
     unsafe_downgrade: bool,
 }
 

@@ -69,7 +69,7 @@ fn levels(levels: impl Iterator<Item = (&'static str, i16)>) -> Json {
 }
 
 pub fn version_mapping(release: Option<&str>) -> Result<Json, String> {
-    let release = release.map_or(Ok(Release::LATEST), Release::by_name).map_err(|error| error.to_string())?;
+    let release = release.map_or(Ok(Release::DEFAULT), Release::by_name).map_err(|error| error.to_string())?;
     Ok(levels([(METADATA_VERSION, release.level)].into_iter().chain(feature_levels::levels_of(release))))
 }
 

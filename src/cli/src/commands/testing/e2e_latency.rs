@@ -86,8 +86,8 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     let mut consumer = consumer_at_end(cluster, topic, &properties, streams)?;
     let mut latencies = Latencies::new()?;
     for number in 0..count {
-        Payloads::Letters(key_size).fill(number, record.key.get_or_insert_default());
-        Payloads::Letters(size).fill(number, record.value.get_or_insert_default());
+        Payloads::Letters(key_size).fill(number, 0, record.key.get_or_insert_default());
+        Payloads::Letters(size).fill(number, 0, record.value.get_or_insert_default());
         let latency = round_trip(&mut producer, &mut consumer, topic, &record)?;
         latencies.record(latency);
         if number % 1000 == 0 {

@@ -37,11 +37,11 @@ impl Payloads {
     }
 
     /// Replaces `value` with the payload of record `number`.
-    pub fn fill(&self, number: u64, value: &mut Vec<u8>) {
+    pub fn fill(&self, number: u64, seed: i64, value: &mut Vec<u8>) {
         value.clear();
         match self {
             Self::Letters(size) => {
-                let seed = mix(number);
+                let seed = random(seed, number);
                 for step in 0..size.div_ceil(8) as u64 {
                     value.extend_from_slice(&mix(seed.wrapping_add(step)).to_le_bytes());
                 }
@@ -49,12 +49,17 @@ impl Payloads {
                 value.iter_mut().for_each(|byte| *byte = b'A' + *byte % 26);
             }
             Self::Choice(values) => {
-                let chosen = values.get(mix(number) as usize % values.len().max(1));
+                let chosen = values.get(random(seed, number) as usize % values.len().max(1));
                 value.extend_from_slice(chosen.map_or(&[], |text| text.as_bytes()));
             }
             Self::Monotonic => value.extend_from_slice(number.to_string().as_bytes()),
         }
     }
+}
+
+/// The `index`th random number of the sequence that `seed` selects.
+pub fn random(seed: i64, index: u64) -> u64 {
+    mix(index.wrapping_add((seed as u64).rotate_left(40)))
 }
 
 /// The `index`th number of SplitMix64.

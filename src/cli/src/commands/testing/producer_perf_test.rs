@@ -1,14 +1,14 @@
 //! `corelog producer-perf-test` (`org.apache.kafka.tools.ProducerPerformance`).
 
 use super::paced::Paced;
-use super::payloads::Payloads;
+use super::payloads::{Payloads, random};
 use super::statistics::{Amount, Latencies, print_metrics};
 use crate::client::producer::{NewRecord, Receipt};
 use crate::commands::connect::{Properties, key_values, print_deprecation, refuse_if, required};
 use crate::commands::print::{int, json};
 use crate::commands::records::settings::Settings;
 use crate::commands::{Connect, Streams, Style, Tool, ToolError};
-use clap::{Args, FromArgMatches, value_parser};
+use clap::{Args, FromArgMatches, ValueEnum, value_parser};
 use corelog_base::Instant;
 use corelog_log_dirs::random_uuid;
 use corelog_protocol::json::Json;
@@ -76,9 +76,35 @@ struct Arguments {
     /// How often to print progress
     #[arg(long, value_name = "ms", default_value_t = 5000, value_parser = value_parser!(i64).range(1..))]
     reporting_interval: i64,
+    /// Which keys the records get
+    #[arg(long, value_name = "KIND", default_value = "none")]
+    key_distribution: KeyDistribution,
+    /// Keys are the numbers from 0 to N - 1
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    record_key_range: Option<u64>,
+    /// The seed of random keys and payloads
+    #[arg(long, value_name = "N", default_value_t = 0, allow_hyphen_values = true)]
+    random_seed: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum KeyDistribution {
+    None,
+    Range,
+    Random,
 }
 
 impl Arguments {
+    fn key(&self, number: u64) -> Option<Vec<u8>> {
+        let number = match self.key_distribution {
+            KeyDistribution::None => return None,
+            KeyDistribution::Range => number,
+            // Another sequence than the payloads', or a key would always have the same one.
+            KeyDistribution::Random => random(!self.random_seed, number),
+        };
+        Some((number % self.record_key_range?).to_string().into_bytes())
+    }
+
     fn payloads(&self, streams: &mut Streams<'_>) -> Result<Payloads, ToolError> {
         match (self.record_size, &self.payload_file, self.payload_monotonic) {
             (Some(size), None, false) => Ok(Payloads::Letters(size as usize)),
@@ -164,6 +190,10 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     let (count, warmup) = (required(arguments.num_records, "num-records")?, arguments.warmup_records);
     let throughput = required(arguments.throughput, "throughput")?;
     refuse_if(warmup >= count, "--warmup-records must be less than --num-records.")?;
+    refuse_if(
+        (arguments.key_distribution == KeyDistribution::None) != arguments.record_key_range.is_none(),
+        "--record-key-range and a --key-distribution of range or random must be given together.",
+    )?;
     let payloads = arguments.payloads(streams)?;
     let mut properties = arguments.properties(streams)?;
     let generated = arguments.transaction_duration_ms.map(|_| format!("performance-producer-{}", random_uuid()));
@@ -219,7 +249,8 @@ impl Test<'_> {
                 if self.paced.sent > 0 && self.paced.sent == self.arguments.warmup_records {
                     self.steady = Some(Period::new()?);
                 }
-                payloads.fill(self.paced.sent, record.value.get_or_insert_default());
+                record.key = self.arguments.key(self.paced.sent);
+                payloads.fill(self.paced.sent, self.arguments.random_seed, record.value.get_or_insert_default());
                 let now = clock::now();
                 self.paced.send(topic, &record, now.wall)?;
                 commit_due = commit_due.or(self.transaction_ms.map(|ms| now.mono.plus_ms(ms)));

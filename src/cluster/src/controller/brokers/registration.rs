@@ -4,7 +4,8 @@ use crate::controller::draft::Draft;
 use crate::controller::{Decision, LocalNode, Mode, QuorumView, Refusal};
 use corelog_base::{BrokerId, ErrorCode, Uuid};
 use corelog_metadata::features::{
-    KRAFT_VERSION, METADATA_VERSION_CONTROLLER_REGISTRATION, METADATA_VERSION_DIRECTORIES,
+    KRAFT_VERSION, METADATA_VERSION_CONTROLLER_REGISTRATION, METADATA_VERSION_CONTROLLER_UNREGISTRATION,
+    METADATA_VERSION_DIRECTORIES,
 };
 use corelog_metadata::image::METADATA_VERSION;
 use corelog_metadata::{BrokerEndpoint, BrokerRegistration, FeatureRange, MetadataImage};
@@ -198,4 +199,18 @@ pub fn register_controller(
         features: features.collect(),
     };
     Decision { records: vec![record.into()], response: Ok(()) }
+}
+
+/// UnregisterController (KIP-1312). The controller then no longer holds back feature upgrades.
+pub fn unregister_controller(image: &MetadataImage, id: BrokerId, active: BrokerId) -> Decision<Result<(), Refusal>> {
+    let refusal = if id == active {
+        Refusal::new(ErrorCode::InvalidRequest, format!("Controller {id} is the active controller: stop it first."))
+    } else if image.metadata_version() < METADATA_VERSION_CONTROLLER_UNREGISTRATION {
+        Refusal::new(ErrorCode::UnsupportedVersion, "Unregistering a controller requires metadata.version 4.4-IV2.")
+    } else if image.controller(id).is_none() {
+        Refusal::new(ErrorCode::ControllerIdNotRegistered, format!("Controller ID {id} is not currently registered."))
+    } else {
+        return Decision { records: vec![UnregisterControllerRecord { controller_id: id.0 }.into()], response: Ok(()) };
+    };
+    Decision::unchanged(Err(refusal))
 }

@@ -248,7 +248,7 @@ fn alter_client_metrics(image: &MetadataImage, alteration: &Alteration) -> Resul
     if name.is_empty() {
         return Err(invalid_request("Subscription name can't be empty"));
     }
-    match ClientMetrics::read(&new) {
+    match ClientMetrics::read(&without_inherited(&new, &old, Table::client_metrics())) {
         Ok(_) => Ok(records(alteration, &old, &new)),
         Err(InvalidClientMetrics::Request(why)) => Err(invalid_request(why)),
         Err(InvalidClientMetrics::Config(why)) => Err(invalid_config(why)),
@@ -270,7 +270,8 @@ fn alter_topic(
     validate_topic_name(name).map_err(|why| Refusal::new(ErrorCode::InvalidTopicException, why))?;
     let (own, all) = image.broker_configs(context.node);
     let defaults = corelog_config::dynamic::topic_defaults(context.config, &own, &all);
-    let overrides: Vec<_> = new.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+    let checked = without_inherited(&new, &old, Table::topic());
+    let overrides: Vec<_> = checked.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
     let before: Vec<_> = old.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
     topic::validate_change(&before, &overrides, &defaults).map_err(invalid_config)?;
     if image.topic_by_name(name).is_none() {
@@ -293,8 +294,16 @@ fn alter_group(
     if name.is_empty() {
         return Err(invalid_request("Default group resources are not allowed."));
     }
-    group::validate(&new, &context.config.settings).map_err(invalid_config)?;
+    group::validate(&without_inherited(&new, &old, Table::group()), &context.config.settings)
+        .map_err(invalid_config)?;
     Ok(records(alteration, &old, &new))
+}
+
+/// Leaves out the unknown keys that another release of Kafka has stored, so that they block no other change.
+fn without_inherited(new: &ConfigMap, old: &ConfigMap, table: &Table) -> ConfigMap {
+    let mut checked = new.clone();
+    checked.retain(|key, value| table.get(key).is_some() || old.get(key) != Some(value));
+    checked
 }
 
 /// The words for an operation on lists where there is none.

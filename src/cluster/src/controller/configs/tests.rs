@@ -315,3 +315,23 @@ fn a_tiered_topic_can_be_changed_and_is_turned_off_only_with_its_remote_segments
         assert!(message.contains(refused_for.unwrap_or_default()), "{changes:?}: {message}");
     }
 }
+
+#[test]
+fn an_inherited_unknown_key_blocks_no_other_change() {
+    let known = [
+        (ResourceType::Topic, "retention.ms"),
+        (ResourceType::Group, "share.session.timeout.ms"),
+        (ResourceType::ClientMetrics, "interval.ms"),
+    ];
+    for (kind, key) in known {
+        let (mut node, resource_type) = (Node::new(), kind.id());
+        node.apply(vec![
+            ConfigRecord { resource_type, resource_name: "t1".into(), name: "future".into(), value: Some("1".into()) }
+                .into(),
+        ]);
+        assert_eq!(node.alter(resource_type, "t1", &[(key, SET, Some("50000"))]), ok());
+        assert_eq!(node.of(kind, "t1"), pairs(&[("future", "1"), (key, "50000")]));
+        assert_ne!(node.alter(resource_type, "t1", &[("future", SET, Some("2"))]), ok());
+        assert_eq!(node.alter(resource_type, "t1", &[("future", DELETE, None)]), ok());
+    }
+}

@@ -2,6 +2,8 @@
 
 use crate::controller::{Decision, RECORDS_PER_REQUEST_MAX, Refusal};
 use corelog_base::{ErrorCode, Uuid};
+use corelog_metadata::features::METADATA_VERSION_CIDR_ACLS;
+use corelog_metadata::image::acls::is_subnet;
 use corelog_protocol::messages::RemoveAccessControlEntryRecord;
 use corelog_security::acl::{
     ANY, Acl, AclFilter, AclsImage, CLUSTER_NAME, MATCH, Operation, PatternType, Permission, ResourceType,
@@ -21,13 +23,15 @@ pub type AclMatches = Result<Vec<(Uuid, Arc<Acl>)>, Refusal>;
 pub fn create_acls(
     existing: &AclsImage,
     wanted: &[Acl],
+    metadata_version: i16,
     random: &mut dyn FnMut() -> [u8; 16],
 ) -> Decision<Vec<Result<(), Refusal>>> {
     // Kafka fails the whole request in this way.
     if wanted.iter().any(has_filter_code) {
         return Decision::unchanged(vec![Err(ErrorCode::UnknownServerError.into()); wanted.len()]);
     }
-    let response: Vec<_> = wanted.iter().map(validate).collect();
+    let response: Vec<_> =
+        wanted.iter().map(|acl| validate(acl).and_then(|()| validate_host(&acl.host, metadata_version))).collect();
     let mut seen = HashSet::new();
     let valid = wanted.iter().zip(&response).filter(|(_, result)| result.is_ok()).map(|(acl, _)| acl);
     let new = valid.filter(|acl| !existing.contains(acl) && seen.insert(*acl));
@@ -69,6 +73,23 @@ fn validate(acl: &Acl) -> Result<(), Refusal> {
         )));
     }
     Ok(())
+}
+
+fn validate_host(host: &str, metadata_version: i16) -> Result<(), Refusal> {
+    if host.is_empty() {
+        Err(invalid("Host pattern cannot be null or empty"))
+    } else if !host.contains('/') {
+        Ok(())
+    } else if metadata_version < METADATA_VERSION_CIDR_ACLS {
+        Err(Refusal::new(
+            ErrorCode::UnsupportedVersion,
+            "A subnet as the host of an ACL requires metadata.version 4.4-IV1.",
+        ))
+    } else if is_subnet(host) {
+        Ok(())
+    } else {
+        Err(invalid(format!("Invalid CIDR notation '{host:.1000}': write a subnet like 10.0.0.0/8 or 2001:db8::/32")))
+    }
 }
 
 /// What each filter would delete. Reads every ACL, so it is run on the blocking pool.
@@ -144,7 +165,7 @@ mod tests {
 
     #[test]
     fn an_acl_is_written_once() {
-        let decision = create_acls(&image(1), &[acl(0), acl(1), acl(1)], &mut rand::random);
+        let decision = create_acls(&image(1), &[acl(0), acl(1), acl(1)], METADATA_VERSION_CIDR_ACLS, &mut rand::random);
         assert_eq!((decision.records.len(), decision.response), (1, vec![Ok(()); 3]));
     }
 
@@ -155,11 +176,16 @@ mod tests {
     }
 
     #[test]
+    fn a_subnet_needs_a_metadata_version_that_every_node_matches_it_in() {
+        assert_eq!([31, 32].map(|level| validate_host("2001:db8::/32", level).is_ok()), [false, true]);
+    }
+
+    #[test]
     fn requests_are_bounded() {
         let max = RECORDS_PER_REQUEST_MAX;
         let wanted: Vec<_> = (0..=max).map(acl).collect();
-        assert_eq!(create_acls(&image(1), &wanted, &mut rand::random).records.len(), max);
-        assert_eq!(create_acls(&image(0), &wanted, &mut rand::random).records.len(), 0);
+        assert_eq!(create_acls(&image(1), &wanted, METADATA_VERSION_CIDR_ACLS, &mut rand::random).records.len(), max);
+        assert_eq!(create_acls(&image(0), &wanted, METADATA_VERSION_CIDR_ACLS, &mut rand::random).records.len(), 0);
         let fits = |acls, filters| find_acls_to_delete(&image(acls), &vec![EVERYTHING; filters]).is_ok();
         assert!(fits(max, 1) && !fits(max + 1, 1));
         assert!(fits(0, FILTERS_MAX) && !fits(0, FILTERS_MAX + 1));

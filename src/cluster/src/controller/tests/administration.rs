@@ -145,7 +145,7 @@ fn features_change_as_kafka_changes_them() {
     let metadata = "Unsupported metadata.version downgrade from 30 to 29.";
     let table: &[(&str, i16, i8, &str)] = &[
         ("metadata.version", 30, 1, ""),
-        ("metadata.version", 31, 1, "Local controller 1 only supports versions 7-30"),
+        ("metadata.version", 34, 1, "Local controller 1 only supports versions 7-33"),
         ("metadata.version", 29, 1, "Can't downgrade the version of this feature without setting"),
         ("metadata.version", 29, 2, metadata),
         ("metadata.version", 29, 3, "Unsafe metadata downgrade is not supported in this version."),

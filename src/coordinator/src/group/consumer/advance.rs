@@ -97,8 +97,13 @@ impl Plan {
             Self { entries, member: updated, refresh: None, resolve: false, epoch, stepped: false, changed: false };
         let names_changed = plan.take_subscription(member);
         let regex = plan.take_regex(ground, member)?;
+        let (group, default) = (ground.group, ground.config.default_assignor());
+        let assignor_changed = member.assignor != plan.member.assignor
+            && group.wanted_assignor().unwrap_or(default)
+                != group.preferred_assignor(member, &plan.member).unwrap_or(default);
         // A member of the classic protocol has no pattern: leaving one counts at once.
         let bump = names_changed
+            || assignor_changed
             || match plan.member.classic {
                 None => regex == RegexChange::ChangedAndResolved,
                 Some(_) => regex != RegexChange::None,

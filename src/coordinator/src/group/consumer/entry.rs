@@ -53,6 +53,11 @@ pub struct TargetEpoch {
 }
 
 impl TargetEpoch {
+    /// Of a group whose last member has left. The next member does not wait for the assignment interval.
+    pub fn of_empty_group(epoch: i32, now: Now) -> Self {
+        Self::recorded(epoch, 0, now)
+    }
+
     /// From the fields of a record that is read at `now`.
     pub fn recorded(epoch: i32, timestamp_ms: i64, now: Now) -> Self {
         Self { epoch, computed: now.recorded_at(TimestampMs(timestamp_ms)) }

@@ -2,6 +2,7 @@
 //! (`GroupMetadataManager.consumerGroupLeave`, `consumerGroupFenceMembers`).
 
 use super::ConsumerGroup;
+use super::TargetEpoch;
 use super::advance::Refusal;
 use super::entry::{Entry, GroupEpoch};
 use super::member::{ConsumerMember, STATIC_LEAVE_EPOCH};
@@ -64,6 +65,9 @@ impl Groups {
         let hash = self.hashes.of_group(topics.keys(), &self.image);
         let epoch = group.epoch.epoch.saturating_add(1);
         entries.push(Entry::Epoch(Some(GroupEpoch { epoch, hash })));
+        if group.members.len() == members.len() {
+            entries.push(Entry::TargetEpoch(Some(TargetEpoch::of_empty_group(epoch, step.now))));
+        }
         self.change(id, entries, step.fx);
         for member in members {
             self.cancel_member(id, &member.id);

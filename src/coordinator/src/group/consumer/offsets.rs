@@ -3,9 +3,9 @@
 use super::ConsumerGroup;
 use super::member::ConsumerMember;
 use corelog_base::{ErrorCode, Uuid};
-use corelog_metadata::MetadataImage;
+use corelog_protocol::messages::OffsetCommitRequest;
+use corelog_protocol::messages::extended::TxnOffsetCommitRequest;
 use corelog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use corelog_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
 /// Since this version a commit can carry a member epoch.
 const MEMBER_EPOCH_FROM: i16 = 9;
@@ -27,9 +27,8 @@ impl ConsumerGroup {
         if fits(member, epoch, partitions) { Ok(()) } else { Err(wrong_epoch(member)) }
     }
 
-    /// The same for offsets in a transaction, whose request names no topic ids; a wrong epoch is 22 there. A producer
-    /// that names no member may commit.
-    pub fn check_txn_commit(&self, request: &TxnOffsetCommitRequest, image: &MetadataImage) -> Result<(), ErrorCode> {
+    /// The same for offsets in a transaction. A producer that names no member may commit.
+    pub fn check_txn_commit(&self, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
         let epoch = request.generation_id;
         let nameless = epoch == -1 && request.member_id.is_empty() && request.group_instance_id.is_none();
         if nameless || (epoch < 0 && self.is_empty()) {
@@ -37,10 +36,9 @@ impl ConsumerGroup {
         }
         let member = self.member(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
         let partitions = request.topics.iter().flat_map(|topic| {
-            let id = image.topic_by_name(&topic.name).map_or(Uuid::ZERO, |topic| topic.id);
-            topic.partitions.iter().map(move |partition| (id, partition.partition_index))
+            topic.partitions.iter().map(move |partition| (topic.topic_id, partition.partition_index))
         });
-        if fits(member, epoch, partitions) { Ok(()) } else { Err(ErrorCode::IllegalGeneration) }
+        if fits(member, epoch, partitions) { Ok(()) } else { Err(wrong_epoch(member)) }
     }
 
     /// Whether the reader, where it says that it is a member, is one, in its epoch: 25, 113, 22.

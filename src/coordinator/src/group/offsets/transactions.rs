@@ -10,8 +10,8 @@ use crate::group::{Groups, Step};
 use crate::machine::{Batch, Token, append_error};
 use corelog_base::{ErrorCode, Now, Offset, ProducerEpoch, ProducerId, Uuid};
 use corelog_log::Verification;
-use corelog_protocol::messages::TxnOffsetCommitRequest;
-use corelog_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestPartition;
+use corelog_protocol::messages::extended::TxnOffsetCommitRequest;
+use corelog_protocol::messages::extended::txn_offset_commit_request::TxnOffsetCommitRequestPartition;
 use std::sync::Arc;
 
 impl Groups {
@@ -39,15 +39,13 @@ impl Groups {
         let (mut records, mut entries) = (Vec::new(), Vec::new());
         for (topic, answers) in request.topics.iter().zip(&mut response.topics) {
             let name: Arc<str> = Arc::from(&*topic.name);
-            // The request has only the name. The id tells this topic from a later one of that name.
-            let topic_id = self.image.topic_by_name(&name).map_or(Uuid::ZERO, |topic| topic.id);
             for (partition, answer) in topic.partitions.iter().zip(&mut answers.partitions) {
                 let key = (&*group, &*name, partition.partition_index);
                 if let Some(error) = self.partition_error(&admission, key, partition.committed_metadata.as_deref()) {
                     answer.error_code = error.code();
                     continue;
                 }
-                let pending = pending_offset(partition, topic_id, step.now);
+                let pending = pending_offset(partition, topic.topic_id, step.now);
                 records.push(crate::group::records::offset(&group, &name, partition.partition_index, &pending));
                 entries.push((name.clone(), partition.partition_index, pending));
             }
@@ -73,14 +71,14 @@ impl Groups {
             return if request.generation_id < 0 { Ok(()) } else { Err(ErrorCode::IllegalGeneration) };
         }
         if let Some(group) = self.consumers.get(&*request.group_id) {
-            return group.check_txn_commit(request, &self.image);
+            return group.check_txn_commit(request);
         }
         if let Some(group) = self.streams.get(&*request.group_id) {
             return group.check_txn_commit(request);
         }
         match self.groups.get(&*request.group_id) {
             Some(group) => validate(group, request),
-            None if request.generation_id >= 0 => Err(ErrorCode::IllegalGeneration),
+            None if request.generation_id >= 0 => Err(ErrorCode::GroupIdNotFound),
             None if self.len() >= self.config.groups_max => Err(ErrorCode::CoordinatorNotAvailable),
             None => Ok(()),
         }

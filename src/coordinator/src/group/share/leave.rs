@@ -2,10 +2,11 @@
 
 use super::heartbeat::{LEAVE_EPOCH, Refusal};
 use super::state::{Entry, State};
+use crate::group::consumer::TargetEpoch;
 use crate::group::request::Request;
 use crate::group::timers::Timer;
 use crate::group::{Groups, Step};
-use corelog_base::ErrorCode;
+use corelog_base::{ErrorCode, Now};
 use corelog_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ impl Groups {
         let group: Arc<str> = Arc::from(&*request.group_id);
         self.share_group_for(&group, false)?;
         let id: Arc<str> = Arc::from(&*request.member_id);
-        let Some(entries) = self.share_without(&group, &id) else {
+        let Some(entries) = self.share_without(&group, &id, step.now) else {
             let text = format!("Member {id} is not a member of group {group}.");
             return Err(Refusal(ErrorCode::UnknownMemberId, text));
         };
@@ -30,7 +31,7 @@ impl Groups {
 
     /// A member was silent for its session timeout.
     pub(in crate::group) fn share_member_silent(&mut self, group: &Arc<str>, id: &Arc<str>, step: &mut Step) {
-        if let Some(entries) = self.share_without(group, id) {
+        if let Some(entries) = self.share_without(group, id, step.now) {
             tracing::info!(
                 group = &**group,
                 member = &**id,
@@ -41,7 +42,7 @@ impl Groups {
     }
 
     /// The entries that take a member out.
-    fn share_without(&mut self, group: &Arc<str>, id: &Arc<str>) -> Option<Vec<Entry>> {
+    fn share_without(&mut self, group: &Arc<str>, id: &Arc<str>, now: Now) -> Option<Vec<Entry>> {
         let share = self.shares.get(group)?;
         share.tail.members.get(id)?;
         let mut next: State = share.tail.clone();
@@ -49,12 +50,16 @@ impl Groups {
         let topics = next.subscribed();
         let hash = self.hashes.of_group(topics.iter(), &self.image);
         self.timers.cancel(&Timer::Session(group.clone(), id.clone()));
-        Some(vec![
+        let mut entries = vec![
             Entry::Current(id.clone(), None),
             Entry::Target(id.clone(), None),
             Entry::Subscription(id.clone(), None),
             Entry::Epoch(Some((next.epoch + 1, hash))),
-        ])
+        ];
+        if next.members.is_empty() {
+            entries.push(Entry::TargetEpoch(Some(TargetEpoch::of_empty_group(next.epoch.saturating_add(1), now))));
+        }
+        Some(entries)
     }
 
     /// Ends a group without members, whose progress is deleted already.

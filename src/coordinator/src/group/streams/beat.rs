@@ -4,8 +4,9 @@
 
 use super::assignor::{Candidate, assign};
 use super::configure::Configured;
-use super::entry::{Current, Entry, GroupEpoch, Metadata};
+use super::entry::{Current, Entry, GroupEpoch, Metadata, NO_DESCRIPTION};
 use super::reconcile::Reconcile;
+use super::static_members::needs_rebalance;
 use super::status::Status;
 use super::tasks::Tasks;
 use super::{StreamsGroup, topology};
@@ -15,13 +16,14 @@ use crate::group::refresh::Refresh;
 use corelog_base::{ErrorCode, Now};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::messages::StreamsGroupTopologyValue;
-use corelog_protocol::messages::streams_group_heartbeat_response::Status as Told;
+use corelog_protocol::messages::extended::streams_group_heartbeat_response::Status as Told;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
 /// What the assignor is told besides, as Kafka names it.
 const STANDBYS: &str = "num.standby.replicas";
+const RACK_TAGS: &str = "rack.aware.assignment.tags";
 
 /// What a decision is made on.
 pub struct Ground<'a> {
@@ -33,6 +35,8 @@ pub struct Ground<'a> {
     pub hashes: &'a mut TopicHashes,
     /// `streams.num.standby.replicas` of the group.
     pub standbys: i32,
+    /// `streams.rack.aware.assignment.tags` of the group.
+    pub rack_tags: &'a [String],
     /// `streams.assignment.interval.ms` of the group: between two targets.
     pub assignment_interval_ms: i64,
     /// The group waits for more members before its first target.
@@ -87,9 +91,9 @@ impl Plan {
         let group = ground.group;
         let mut entries = Vec::new();
         let known = group.members.get(&word.id);
-        let mut bump = known.is_none_or(|known| **known != word.metadata);
+        let mut bump = known.is_none_or(|known| needs_rebalance(known, &word.metadata));
         let metadata = Rc::new(word.metadata);
-        if bump {
+        if known != Some(&metadata) {
             entries.push(Entry::Member(word.id.clone(), Some(metadata.clone())));
         }
         let topology = take_topology(group, word.topology, &mut entries)?;
@@ -149,13 +153,18 @@ impl Plan {
     fn raise_epoch(&mut self, ground: &Ground, topology: &StreamsGroupTopologyValue, mut bump: bool) {
         let group = ground.group;
         let validated = if self.configured.is_ready() { topology.epoch } else { -1 };
-        let assignment_configs: BTreeMap<Arc<str>, Arc<str>> =
+        let mut assignment_configs: BTreeMap<Arc<str>, Arc<str>> =
             [(STANDBYS.into(), ground.standbys.to_string().into())].into();
+        if !ground.rack_tags.is_empty() {
+            assignment_configs.insert(RACK_TAGS.into(), ground.rack_tags.join(",").into());
+        }
         bump |= validated != group.validated();
         bump |= group.epoch.as_ref().is_none_or(|epoch| epoch.assignment_configs != assignment_configs);
         if bump {
             self.epoch = self.epoch.saturating_add(1);
-            let value = GroupEpoch { epoch: self.epoch, hash: self.hash, validated, assignment_configs };
+            let description_epochs = group.epoch.as_ref().map_or(NO_DESCRIPTION, |last| last.description_epochs);
+            let value =
+                GroupEpoch { epoch: self.epoch, hash: self.hash, validated, assignment_configs, description_epochs };
             self.entries.push(Entry::Epoch(Some(Rc::new(value))));
         }
         if let Some(refresh) = &mut self.refresh {
@@ -313,7 +322,7 @@ impl StreamsGroup {
 
 /// Tasks as a request lists them.
 pub fn tasks_of(
-    tasks: &[corelog_protocol::messages::streams_group_heartbeat_request::TaskIds],
+    tasks: &[corelog_protocol::messages::extended::streams_group_heartbeat_request::TaskIds],
 ) -> super::tasks::TaskSets {
     let mut sets = super::tasks::TaskSets::new();
     for ids in tasks {

@@ -1,12 +1,13 @@
-//! Whether a StreamsGroupHeartbeat says what it may (`GroupCoordinatorService`): what Apache Kafka 4.3 does not do yet
+//! Whether a StreamsGroupHeartbeat says what it may (`GroupCoordinatorService`): what Apache Kafka 4.4 does not do yet
 //! is refused with 42, as there.
 
 use super::topology;
 use crate::group::consumer::{LEAVE_EPOCH, Refusal, STATIC_LEAVE_EPOCH};
 use corelog_base::ErrorCode;
 use corelog_protocol::Str;
-use corelog_protocol::messages::streams_group_heartbeat_request::TaskIds;
-use corelog_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupTopologyValue};
+use corelog_protocol::messages::StreamsGroupTopologyValue;
+use corelog_protocol::messages::extended::StreamsGroupHeartbeatRequest;
+use corelog_protocol::messages::extended::streams_group_heartbeat_request::TaskIds;
 
 /// Tags of one member. Kafka Streams allows five.
 const TAGS_MAX: usize = 1_000;
@@ -16,14 +17,19 @@ const TAGS_MAX: usize = 1_000;
 /// # Errors
 /// 42, 130.
 pub fn check(request: &StreamsGroupHeartbeatRequest) -> Result<Option<StreamsGroupTopologyValue>, Refusal> {
-    unsupported(request)?;
     let invalid = |text: &str| Err(Refusal::new(ErrorCode::InvalidRequest, text));
     let is_blank = |text: &Option<Str>| text.as_deref().is_some_and(|text| text.trim().is_empty());
+    if request.topology.iter().flat_map(|it| &it.subtopologies).any(|it| !it.source_topic_regex.is_empty()) {
+        return invalid("Regular expressions for source topics are not supported yet.");
+    }
     if request.member_id.trim().is_empty() {
         return invalid("MemberId can't be empty.");
     }
     if request.group_id.trim().is_empty() {
         return invalid("GroupId can't be empty.");
+    }
+    if is_blank(&request.instance_id) {
+        return invalid("InstanceId can't be empty.");
     }
     if is_blank(&request.rack_id) {
         return invalid("RackId can't be empty.");
@@ -49,11 +55,11 @@ pub fn check(request: &StreamsGroupHeartbeatRequest) -> Result<Option<StreamsGro
             let checked = topology::of_request(given);
             topology = Some(checked.map_err(|(code, text)| Refusal::new(code, text))?);
         }
-        STATIC_LEAVE_EPOCH => return invalid("InstanceId can't be null."),
+        STATIC_LEAVE_EPOCH if request.instance_id.is_none() => return invalid("InstanceId can't be null."),
         epoch if epoch < STATIC_LEAVE_EPOCH => {
             return invalid(&format!("MemberEpoch is {epoch}, but must be greater than or equal to -2."));
         }
-        LEAVE_EPOCH | 1.. => {}
+        STATIC_LEAVE_EPOCH | LEAVE_EPOCH | 1.. => {}
         _ => return invalid("MemberEpoch is invalid."),
     }
     if owned.iter().any(|tasks| tasks.is_some()) && owned.iter().any(|tasks| tasks.is_none()) {
@@ -63,22 +69,4 @@ pub fn check(request: &StreamsGroupHeartbeatRequest) -> Result<Option<StreamsGro
         return invalid("Topology can only be provided when (re-)joining.");
     }
     Ok(topology)
-}
-
-fn unsupported(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
-    let regexes = request.topology.iter().flat_map(|topology| &topology.subtopologies);
-    let text = if request.instance_id.is_some() {
-        "Static membership is not yet supported."
-    } else if request.task_offsets.is_some() {
-        "TaskOffsets are not supported yet."
-    } else if request.task_end_offsets.is_some() {
-        "TaskEndOffsets are not supported yet."
-    } else if request.warmup_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty()) {
-        "WarmupTasks are not supported yet."
-    } else if regexes.into_iter().any(|subtopology| !subtopology.source_topic_regex.is_empty()) {
-        "Regular expressions for source topics are not supported yet."
-    } else {
-        return Ok(());
-    };
-    Err(Refusal::new(ErrorCode::InvalidRequest, text))
 }

@@ -7,7 +7,7 @@ use super::tasks::{TaskSets, without_epochs};
 use crate::group::{Groups, str_of};
 use corelog_protocol::Str;
 use corelog_protocol::messages::StreamsGroupTopologyValue;
-use corelog_protocol::messages::streams_group_describe_response::{
+use corelog_protocol::messages::extended::streams_group_describe_response::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member, Subtopology, TaskIds, TopicInfo, Topology,
 };
 use corelog_protocol::messages::streams_group_topology_value as written;

@@ -6,7 +6,9 @@ use super::tasks::{TaskSets, without_epochs};
 use crate::group::str_of;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::Str;
-use corelog_protocol::messages::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
+use corelog_protocol::messages::extended::streams_group_heartbeat_response::{
+    Endpoint, EndpointToPartitions, TopicPartition,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -9,16 +9,16 @@ use crate::group::records::own;
 use crate::group::str_of;
 use bytes::Bytes;
 use corelog_base::Now;
+use corelog_protocol::messages::extended::StreamsGroupMetadataValue;
+use corelog_protocol::messages::extended::streams_group_metadata_value::LastAssignmentConfig;
 use corelog_protocol::messages::streams_group_current_member_assignment_value::TaskIds as HeldIds;
 use corelog_protocol::messages::streams_group_member_metadata_value::{Endpoint, KeyValue};
-use corelog_protocol::messages::streams_group_metadata_value::LastAssignmentConfig;
 use corelog_protocol::messages::streams_group_target_assignment_member_value::TaskIds as TargetIds;
 use corelog_protocol::messages::{
     StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataKey,
-    StreamsGroupMemberMetadataValue, StreamsGroupMetadataKey, StreamsGroupMetadataValue,
-    StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMemberValue,
-    StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyKey,
-    StreamsGroupTopologyValue,
+    StreamsGroupMemberMetadataValue, StreamsGroupMetadataKey, StreamsGroupTargetAssignmentMemberKey,
+    StreamsGroupTargetAssignmentMemberValue, StreamsGroupTargetAssignmentMetadataKey,
+    StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyKey, StreamsGroupTopologyValue,
 };
 use corelog_protocol::{DecodeError, Decoder, Message};
 use std::collections::BTreeMap;
@@ -44,12 +44,17 @@ pub struct GroupEpoch {
     pub validated: i32,
     /// What the assignor was told besides, by name.
     pub assignment_configs: BTreeMap<Arc<str>, Arc<str>>,
+    /// The topology epochs whose description a Java broker's plugin has stored and refused (KIP-1331). They are only kept.
+    pub description_epochs: [i32; 2],
 }
+
+/// [`GroupEpoch::description_epochs`] of a new group.
+pub const NO_DESCRIPTION: [i32; 2] = [-1, -1];
 
 /// What a member says of itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
-    /// `group.instance.id`: in records only, members that send one are refused.
+    /// `group.instance.id`.
     pub instance_id: Option<Arc<str>>,
     /// `client.rack`.
     pub rack_id: Option<Arc<str>>,
@@ -256,6 +261,8 @@ fn epoch_value(value: &GroupEpoch) -> StreamsGroupMetadataValue {
         epoch: value.epoch,
         metadata_hash: value.hash,
         validated_topology_epoch: value.validated,
+        stored_description_topology_epoch: value.description_epochs[0],
+        failed_description_topology_epoch: value.description_epochs[1],
         last_assignment_configs: Some(value.assignment_configs.iter().map(config).collect()),
     }
 }
@@ -266,6 +273,7 @@ fn read_epoch(value: &StreamsGroupMetadataValue) -> GroupEpoch {
         epoch: value.epoch,
         hash: value.metadata_hash,
         validated: value.validated_topology_epoch,
+        description_epochs: [value.stored_description_topology_epoch, value.failed_description_topology_epoch],
         assignment_configs: configs.map(|config| (own(&config.key), own(&config.value))).collect(),
     }
 }

@@ -15,12 +15,17 @@ use crate::group::request::{Caller, Request};
 use crate::group::timers::Timer;
 use crate::group::{Groups, Step, str_of};
 use corelog_base::ErrorCode;
+use corelog_protocol::messages::StreamsGroupTopologyValue;
 use corelog_protocol::messages::create_topics_request::CreatableTopic;
-use corelog_protocol::messages::streams_group_heartbeat_response::TaskIds;
-use corelog_protocol::messages::{
-    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, StreamsGroupTopologyValue,
-};
+use corelog_protocol::messages::extended::streams_group_heartbeat_response::{Status as StatusEntry, TaskIds};
+use corelog_protocol::messages::extended::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use std::sync::Arc;
+
+/// Older clients fail on a status that they do not know.
+const MISSING_TAGS_FROM: i16 = 1;
+/// The defaults of two internal keys of Kafka.
+const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
+const ACCEPTABLE_RECOVERY_LAG: i64 = 10_000;
 
 /// What an answer to a heartbeat carries beside the response: internal topics to be created.
 pub type Answered = (StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
@@ -40,10 +45,10 @@ impl Groups {
         if self.is_busy(&id) || (self.is_writing(&id) && self.groups.contains_key(&id)) {
             return self.defer(&id, Request::StreamsHeartbeat(caller, request), step);
         }
-        let outcome = match request.member_epoch {
+        let outcome = self.claim_streams_instance(&id, &request, step).and_then(|()| match request.member_epoch {
             LEAVE_EPOCH | STATIC_LEAVE_EPOCH => self.streams_leave(&id, &request, step),
             _ => self.beat_streams(&id, &caller, &request, topology, step),
-        };
+        });
         match outcome {
             Err(refusal) => step.answer(refused(&refusal)),
             Ok(answered) => {
@@ -74,6 +79,8 @@ impl Groups {
         }
         let (before, after, member_id) = (plan.before, plan.current, plan.id);
         let mut told = plan.told;
+        let endpoint_in = |group: &StreamsGroup| group.members.get(&member_id)?.endpoint.clone();
+        let old_endpoint = self.streams.get(id).and_then(endpoint_in);
         self.take_streams_base(id, base, plan.entries, step);
         self.restart_streams_session(id, &member_id, step.now);
         if before != after {
@@ -95,8 +102,16 @@ impl Groups {
             let detail = format!("Member {by} failed and asked the whole application to stop.");
             told.push(Status::ShutdownApplication.told(detail));
         }
+        if caller.api_version >= MISSING_TAGS_FROM {
+            told.extend(group.members.get(&member_id).and_then(|member| missing_tags(member, &settings.rack_tags)));
+        }
+        if old_endpoint != endpoint_in(group) || (old_endpoint.is_some() && before.assigned != after.assigned) {
+            group.endpoint_epoch = group.endpoint_epoch.wrapping_add(1);
+        }
         let mut response = group.response(&member_id, request.member_epoch == 0 || plan.is_behind, &before, &after);
         response.heartbeat_interval_ms = settings.heartbeat_interval_ms;
+        response.task_offset_interval_ms = TASK_OFFSET_INTERVAL_MS;
+        response.acceptable_recovery_lag_offsets = ACCEPTABLE_RECOVERY_LAG;
         if group.endpoint_epoch != request.endpoint_information_epoch {
             response.partitions_by_user_endpoint = Some(group.endpoints(&self.image));
         }
@@ -150,6 +165,7 @@ impl Groups {
             image: &self.image,
             hashes,
             standbys: settings.standby_replicas,
+            rack_tags: &settings.rack_tags,
             assignment_interval_ms: i64::from(settings.assignment_interval_ms),
             is_delayed: waits || starts,
             now: step.now,
@@ -199,6 +215,9 @@ fn metadata(group: &StreamsGroup, id: &str, caller: &Caller, request: &StreamsGr
     let mut metadata = group.members.get(id).map_or_else(new, |known| Metadata::clone(known));
     metadata.client_id = own(&caller.client_id);
     metadata.client_host = own(&caller.client_host);
+    if let Some(instance) = &request.instance_id {
+        metadata.instance_id = Some(own(instance));
+    }
     if let Some(rack) = &request.rack_id {
         metadata.rack_id = Some(own(rack));
     }
@@ -211,13 +230,19 @@ fn metadata(group: &StreamsGroup, id: &str, caller: &Caller, request: &StreamsGr
     if let Some(process) = &request.process_id {
         metadata.process_id = own(process);
     }
-    if let Some(endpoint) = &request.user_endpoint {
-        metadata.endpoint = Some((own(&endpoint.host), endpoint.port));
+    if request.user_endpoint.is_some() || request.member_epoch == 0 {
+        metadata.endpoint = request.user_endpoint.as_ref().map(|endpoint| (own(&endpoint.host), endpoint.port));
     }
     if let Some(tags) = &request.client_tags {
         metadata.tags = tags.iter().map(|tag| (own(&tag.key), own(&tag.value))).collect();
     }
     metadata
+}
+
+fn missing_tags(member: &Metadata, required: &[String]) -> Option<StatusEntry> {
+    let missing: Vec<_> = required.iter().map(String::as_str).filter(|tag| !member.tags.contains_key(*tag)).collect();
+    let detail = || format!("The group requires client.tag.KEY for these keys: {:.1000}.", missing.join(", "));
+    (!missing.is_empty()).then(|| Status::MissingClientTags.told(detail()))
 }
 
 /// 110 unless the epoch is the member's, or the one before while it owns nothing else: then it missed an answer.
@@ -237,7 +262,7 @@ fn check_epoch(current: &Current, epoch: i32, owned: Option<&Tasks>) -> Result<(
 impl StreamsGroup {
     /// What the member is told of itself; its tasks where it `must_know` them or they have changed.
     fn response(
-        &mut self,
+        &self,
         id: &Arc<str>,
         must_know: bool,
         before: &Current,
@@ -250,9 +275,6 @@ impl StreamsGroup {
             response.active_tasks = Some(ids(&without_epochs(&after.assigned.active)));
             response.standby_tasks = Some(ids(&after.assigned.standby));
             response.warmup_tasks = Some(ids(&after.assigned.warmup));
-            if self.members.get(id).is_some_and(|member| member.endpoint.is_some()) {
-                self.endpoint_epoch = self.endpoint_epoch.wrapping_add(1);
-            }
         }
         response.endpoint_information_epoch = self.endpoint_epoch;
         response

@@ -1,17 +1,17 @@
 //! Removes members that leave or time out (`GroupMetadataManager.streamsGroupLeave`, `streamsGroupFenceMember`).
 
 use super::Entry;
-use super::entry::GroupEpoch;
+use super::entry::{GroupEpoch, NO_DESCRIPTION};
 use super::heartbeat::{Answered, unknown};
-use crate::group::consumer::Refusal;
+use crate::group::consumer::{Refusal, STATIC_LEAVE_EPOCH, TargetEpoch};
 use crate::group::timers::Timer;
 use crate::group::{Groups, Step};
-use corelog_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use corelog_protocol::messages::extended::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use std::rc::Rc;
 use std::sync::Arc;
 
 impl Groups {
-    /// A heartbeat with epoch -1.
+    /// A heartbeat with epoch -1, or -2 from a static member that will return.
     pub(super) fn streams_leave(
         &mut self,
         id: &Arc<str>,
@@ -30,7 +30,11 @@ impl Groups {
             );
             group.shutdown_by = Some(member_id.clone());
         }
-        self.fence_streams(id, &member_id, step);
+        if request.member_epoch == STATIC_LEAVE_EPOCH {
+            self.release_streams_instance(id, member_id, step);
+        } else {
+            self.fence_streams(id, &member_id, step);
+        }
         let response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.copied(),
             member_epoch: request.member_epoch,
@@ -45,14 +49,23 @@ impl Groups {
         let epoch = group.group_epoch().saturating_add(1);
         let next = match &group.epoch {
             Some(last) => GroupEpoch { epoch, ..GroupEpoch::clone(last) },
-            None => GroupEpoch { epoch, hash: 0, validated: group.validated(), assignment_configs: Default::default() },
+            None => GroupEpoch {
+                epoch,
+                hash: 0,
+                validated: group.validated(),
+                assignment_configs: Default::default(),
+                description_epochs: NO_DESCRIPTION,
+            },
         };
-        let entries = vec![
+        let mut entries = vec![
             Entry::Current(member_id.clone(), None),
             Entry::Target(member_id.clone(), None),
             Entry::Member(member_id.clone(), None),
             Entry::Epoch(Some(Rc::new(next))),
         ];
+        if group.len() == 1 {
+            entries.push(Entry::TargetEpoch(Some(TargetEpoch::of_empty_group(epoch, step.now))));
+        }
         self.change_streams(id, entries, step.fx);
         for timer in [Timer::Session, Timer::Revocation] {
             self.timers.cancel(&timer(id.clone(), member_id.clone()));

@@ -23,6 +23,7 @@ mod offsets;
 mod process;
 mod reconcile;
 mod size;
+mod static_members;
 mod status;
 mod tasks;
 mod timers;

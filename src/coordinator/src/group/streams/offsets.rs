@@ -3,8 +3,9 @@
 use super::StreamsGroup;
 use super::entry::Current;
 use corelog_base::ErrorCode;
+use corelog_protocol::messages::OffsetCommitRequest;
+use corelog_protocol::messages::extended::TxnOffsetCommitRequest;
 use corelog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use corelog_protocol::messages::{OffsetCommitRequest, TxnOffsetCommitRequest};
 
 /// Since this version a commit can carry a member epoch.
 const MEMBER_EPOCH_FROM: i16 = 9;
@@ -28,7 +29,7 @@ impl StreamsGroup {
         if self.fits(&current, epoch, partitions) { Ok(()) } else { Err(ErrorCode::StaleMemberEpoch) }
     }
 
-    /// The same for offsets in a transaction; a wrong epoch is 22 there. A producer that names no member may commit.
+    /// The same for offsets in a transaction. A producer that names no member may commit.
     pub fn check_txn_commit(&self, request: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
         let epoch = request.generation_id;
         let nameless = epoch == -1 && request.member_id.is_empty() && request.group_instance_id.is_none();
@@ -40,7 +41,7 @@ impl StreamsGroup {
             .topics
             .iter()
             .flat_map(|topic| topic.partitions.iter().map(move |partition| (&*topic.name, partition.partition_index)));
-        if self.fits(&current, epoch, partitions) { Ok(()) } else { Err(ErrorCode::IllegalGeneration) }
+        if self.fits(&current, epoch, partitions) { Ok(()) } else { Err(ErrorCode::StaleMemberEpoch) }
     }
 
     /// Whether the reader, where it says that it is a member, is one, in its epoch: 25, 113.

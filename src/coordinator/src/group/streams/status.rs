@@ -1,6 +1,6 @@
-//! What a heartbeat is told beside its tasks (`StreamsGroupHeartbeatResponse.Status` of 4.3).
+//! What a heartbeat is told beside its tasks (`StreamsGroupHeartbeatResponse.Status`).
 
-use corelog_protocol::messages::streams_group_heartbeat_response::Status as Told;
+use corelog_protocol::messages::extended::streams_group_heartbeat_response::Status as Told;
 
 /// The status that names internal topics which are missing.
 pub const MISSING_INTERNAL_TOPICS: i8 = 3;
@@ -20,6 +20,8 @@ pub enum Status {
     ShutdownApplication,
     /// A new target waits for its time.
     AssignmentDelayed,
+    /// The member lacks client tags that the group asks for.
+    MissingClientTags,
 }
 
 impl Status {
@@ -32,6 +34,7 @@ impl Status {
             Self::MissingInternalTopics => MISSING_INTERNAL_TOPICS,
             Self::ShutdownApplication => 4,
             Self::AssignmentDelayed => 5,
+            Self::MissingClientTags => 6,
         }
     }
 

@@ -55,6 +55,7 @@ fn member(index: usize) -> Arc<str> {
 
 fn limits() -> Limits {
     Limits {
+        has_dead_letters: false,
         delivery_count_max: DELIVERIES,
         record_locks_max: 40,
         lock_duration: Duration::from_nanos(LOCK),

@@ -8,8 +8,13 @@ use corelog_base::{Instant, Offset};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const LIMITS: Limits =
-    Limits { delivery_count_max: 5, record_locks_max: 200, lock_duration: Duration::from_secs(30), renews: true };
+pub const LIMITS: Limits = Limits {
+    delivery_count_max: 5,
+    record_locks_max: 200,
+    lock_duration: Duration::from_secs(30),
+    renews: true,
+    has_dead_letters: false,
+};
 pub const LOCK_NS: u64 = 30_000_000_000;
 
 pub fn empty(start: i64) -> SharePartition {

@@ -119,14 +119,14 @@ fn the_last_delivery_released_goes_to_the_archive() {
 }
 
 #[test]
-fn the_end_of_a_session_does_not_count_as_a_delivery() {
+fn the_end_of_a_session_counts_as_a_delivery() {
     let mut p = empty(0);
     fetch(&mut p, "a", &tens(0, 2));
     fetch(&mut p, "b", &tens(20, 1));
     acked(&mut p, "a", &[ack(0, 9, &[1])]);
     let write = p.release("a");
-    assert_eq!(written(&mut p, write), [(10, 19, 0, 0)]);
-    assert_eq!(fetch(&mut p, "c", &tens(0, 3)), [(10, 19, 1)], "what b holds stays b's");
+    assert_eq!(written(&mut p, write), [(10, 19, 0, 1)]);
+    assert_eq!(fetch(&mut p, "c", &tens(0, 3)), [(10, 19, 2)], "what b holds stays b's");
     assert_eq!(p.release("nobody"), None);
 }
 
@@ -250,4 +250,21 @@ fn a_gap_before_what_was_persisted_is_fetched_first() {
     assert_eq!(fetch(&mut p, "a", &tens(0, 3)), [(0, 9, 1), (20, 29, 1)]);
     acked(&mut p, "a", &[ack(0, 9, &[1])]);
     assert_eq!(cursors(&mut p), (20, 29, 30));
+}
+
+#[test]
+fn a_record_with_a_dead_letter_holds_the_start_offset_until_it_is_archived() {
+    let mut p = empty(0);
+    p.set_limits(Limits { has_dead_letters: true, ..LIMITS });
+    fetch(&mut p, "a", &tens(0, 1));
+    let write = p.acknowledge("a", &[ack(0, 3, &[3]), ack(4, 9, &[0])], Instant(1)).unwrap();
+    assert_eq!(p.dead_letters().count(), 0, "the rejection may still be taken back");
+    assert_eq!(written(&mut p, write), [(0, 3, 3, 1), (4, 9, 4, 1)]);
+    assert_eq!(cursors(&mut p), (0, 9, 10));
+    let letters: Vec<_> = p.dead_letters().collect();
+    let write = p.archive(&letters, Offset(2));
+    assert_eq!(written(&mut p, Some(write)), [(0, 1, 4, 1)]);
+    assert_eq!(p.start_offset(), Offset(2));
+    let stored = [state(2, 3, RecordState::from_id(3).unwrap(), 1)];
+    assert!(SharePartition::new(LIMITS, Offset(2), &stored).unwrap().dead_letters().eq(p.dead_letters()));
 }

@@ -20,6 +20,11 @@ pub fn write(snapshot: &Snapshot, out: &mut Text) {
     let timed_out: u64 = snapshot.cores.iter().map(|core| core.share.locks_timed_out).sum();
     let timeouts = MBeanType("kafka.server", "SharePartitionMetrics").meter("AcquisitionLockTimeoutPerSec");
     timeouts.write_value(out, "Records whose acquisition lock timed out.", Some(timed_out));
+    let written: u64 = snapshot.cores.iter().map(|core| core.share.dead_letters_written).sum();
+    out.counter("corelog_share_dead_letters_written_total", "Records written to dead-letter topics.", written);
+    let dropped: u64 = snapshot.cores.iter().map(|core| core.share.dead_letters_dropped).sum();
+    let help = "Records archived without a dead letter, because their group's dead-letter topic cannot be used.";
+    out.counter("corelog_share_dead_letters_dropped_total", help, dropped);
 }
 
 /// Topics that share consumers never asked for have no lines.

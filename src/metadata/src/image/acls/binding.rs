@@ -151,12 +151,12 @@ impl Acl {
 /// A client's address. Displayed as Java's `InetAddress.getHostAddress` does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Host {
-    ip: IpAddr,
+    pub(super) ip: IpAddr,
     scope_id: u32,
 }
 
 impl Host {
-    /// Kafka compares hosts as text, so any other spelling than Java's (`::1`, a name, a subnet) matches no client.
+    /// Kafka compares hosts as text, so any other spelling than Java's (`::1`, a name) matches no client.
     pub fn parse(text: &str) -> Option<Self> {
         let (ip, scope_id) = text.split_once('%').unwrap_or((text, "0"));
         let host = Self { ip: ip.parse().ok()?, scope_id: scope_id.parse().ok()? };

@@ -5,9 +5,11 @@ mod binding;
 mod name;
 mod patterns;
 mod shared_map;
+mod subnets;
 
 pub use binding::{Acl, Host, Operation, PatternType, Permission, ResourceType, WILDCARD};
 pub use patterns::Patterns;
+pub use subnets::is_subnet;
 
 use corelog_base::Uuid;
 use name::Name;
@@ -44,6 +46,7 @@ struct TypeIndex {
 struct PrincipalIndex {
     any_host: Patterns<Grants>,
     by_host: SharedMap<Host, Patterns<Grants>>,
+    by_subnet: subnets::Subnets,
 }
 
 impl AclsImage {
@@ -77,10 +80,17 @@ impl AclsImage {
         self.by_type[slot(resource_type)].counts.matching(name).any(|count| count > 0)
     }
 
-    /// What the ACLs that name `principal` say of every host, and of `host`.
-    pub fn grants(&self, resource_type: ResourceType, principal: &str, host: Host) -> [Option<&Patterns<Grants>>; 2] {
+    /// What the ACLs that name `principal` say of every host, of `host` and of its subnets.
+    pub fn grants(
+        &self,
+        resource_type: ResourceType,
+        principal: &str,
+        host: Host,
+    ) -> impl Iterator<Item = &Patterns<Grants>> + use<'_> {
         let index = self.by_type[slot(resource_type)].by_principal.get(principal.as_bytes());
-        index.map_or([None, None], |index| [Some(&index.any_host), index.by_host.get(&host)])
+        index.into_iter().flat_map(move |index| {
+            std::iter::once(&index.any_host).chain(index.by_host.get(&host)).chain(index.by_subnet.containing(host.ip))
+        })
     }
 
     /// Adds an ACL, in place of any other with this id.
@@ -113,7 +123,7 @@ impl AclsImage {
         index.by_principal.update(Name::new(&acl.principal), |old| {
             let mut new = old.unwrap_or_default();
             new.update(acl, added);
-            (!new.any_host.is_empty() || !new.by_host.is_empty()).then_some(new)
+            (!new.any_host.is_empty() || !new.by_host.is_empty() || !new.by_subnet.is_empty()).then_some(new)
         });
     }
 }
@@ -134,6 +144,8 @@ impl PrincipalIndex {
                 new.update(acl, change);
                 (!new.is_empty()).then_some(new)
             });
+        } else {
+            self.by_subnet.update(acl, change);
         }
     }
 }

@@ -21,6 +21,9 @@ pub struct SignedValidator {
     pub source: Arc<KeySource>,
     issuer: Option<String>,
     audiences: Vec<String>,
+    /// These two apply only where no value is expected.
+    allows_any_issuer: bool,
+    allows_any_audience: bool,
     clock_skew_ms: i64,
     subject_claim: String,
     scope_claim: String,
@@ -38,6 +41,8 @@ impl SignedValidator {
             source: Arc::new(KeySource::new(settings, module, java)?),
             issuer: settings.text(ISSUER).map(str::to_owned),
             audiences: settings.list(AUDIENCE),
+            allows_any_issuer: settings.flag("sasl.oauthbearer.allow.unverified.issuer"),
+            allows_any_audience: settings.flag("sasl.oauthbearer.allow.unverified.audience"),
             clock_skew_ms: i64::from(
                 settings.number::<i32>("sasl.oauthbearer.clock.skew.seconds").map_err(|error| error.to_string())?,
             ) * 1000,
@@ -48,9 +53,10 @@ impl SignedValidator {
 
     /// What is not checked and should be.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        let issuer = self.issuer.is_none().then(|| format!("{ISSUER} is not set: tokens of any issuer are accepted"));
+        let issuer = (self.issuer.is_none() && !self.allows_any_issuer)
+            .then(|| format!("{ISSUER} is not set: tokens of any issuer are accepted"));
         let audience = format!("{AUDIENCE} is not set: only tokens without an audience are accepted");
-        issuer.into_iter().chain(self.audiences.is_empty().then_some(audience))
+        issuer.into_iter().chain((self.audiences.is_empty() && !self.allows_any_audience).then_some(audience))
     }
 
     pub(super) fn validate(&self, jwt: &Jwt<'_>, now: TimestampMs) -> Result<Identity, Rejection> {
@@ -64,7 +70,7 @@ impl SignedValidator {
             return Err(format!("the token's issuer {} is not {ISSUER}", jwt.claims["iss"]).into());
         }
         let is_expected = |audience: &&str| self.audiences.iter().any(|expected| expected == audience);
-        let needs_audience = !self.audiences.is_empty() || !jwt.claims["aud"].is_null();
+        let needs_audience = !self.audiences.is_empty() || !(self.allows_any_audience || jwt.claims["aud"].is_null());
         if needs_audience && !jwt.strings("aud").iter().any(is_expected) {
             return Err(format!("the token's audience {} is not in {AUDIENCE}", jwt.claims["aud"]).into());
         }

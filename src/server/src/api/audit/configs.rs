@@ -109,6 +109,14 @@ pub fn unregister_broker(
     out.add(BROKER, &request.broker_id.to_string(), response.error_code, json!({}));
 }
 
+pub fn unregister_controller(
+    out: &mut Changes<'_>,
+    request: &UnregisterControllerRequest,
+    response: &UnregisterControllerResponse,
+) {
+    out.add("CONTROLLER", &request.controller_id.to_string(), response.error_code, json!({}));
+}
+
 pub fn add_voter(out: &mut Changes<'_>, request: &AddRaftVoterRequest, response: &AddRaftVoterResponse) {
     out.add("VOTER", &request.voter_id.to_string(), response.error_code, json!({}));
 }

@@ -5,6 +5,7 @@ use crate::api::RequestContext;
 use bytes::Bytes;
 use corelog_base::Instant;
 use corelog_protocol::decode_request;
+use corelog_protocol::messages::extended::{DeleteGroupsRequest, DeleteGroupsResponse};
 use corelog_protocol::messages::*;
 use serde_json::json;
 use std::cell::RefCell;

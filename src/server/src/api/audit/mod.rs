@@ -51,6 +51,7 @@ fn describer(ctx: &RequestContext, body: &Bytes) -> Option<Describe> {
         ApiKey::AlterClientQuotas => by!(configs::alter_quotas),
         ApiKey::UpdateFeatures => by!(configs::update_features),
         ApiKey::UnregisterBroker => by!(configs::unregister_broker),
+        ApiKey::UnregisterController => by!(configs::unregister_controller),
         ApiKey::AddRaftVoter => by!(configs::add_voter),
         ApiKey::RemoveRaftVoter => by!(configs::remove_voter),
         ApiKey::CreateAcls => by!(security::create_acls),

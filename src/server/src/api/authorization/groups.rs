@@ -9,6 +9,10 @@ use crate::api::groups::{consumer_group_heartbeat, streams_group_heartbeat};
 use crate::api::share::share_member;
 use corelog_base::ErrorCode;
 use corelog_protocol::Str;
+use corelog_protocol::messages::extended::{
+    DeleteGroupsRequest, DeleteGroupsResponse, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+    delete_groups_response, streams_group_describe_response,
+};
 use corelog_protocol::messages::*;
 use corelog_security::acl::CLUSTER_NAME;
 use corelog_security::acl::Operation::{ClusterAction, Delete, Describe, Read};
@@ -107,7 +111,7 @@ pub fn delete_groups(ctx: &RequestContext, request: &mut DeleteGroupsRequest) ->
     use delete_groups_response::DeletableGroupResult;
     let denied = take_denied(&mut request.groups_names, |group| ctx.authorize(Delete, Group, group));
     Verdict::amend(move |_, response: &mut DeleteGroupsResponse| {
-        let refused = |group_id| DeletableGroupResult { group_id, error_code: GROUP_DENIED };
+        let refused = |group_id| DeletableGroupResult { group_id, error_code: GROUP_DENIED, error_message: None };
         response.results.extend(BTreeSet::from_iter(denied).into_iter().map(refused));
     })
 }

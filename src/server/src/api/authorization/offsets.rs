@@ -3,11 +3,21 @@
 use super::{GROUP_DENIED, Refusals, TOPIC_DENIED, Verdict, message, take_denied};
 use crate::api::RequestContext;
 use crate::api::groups::offset_commit::TOPIC_IDS_FROM;
+use crate::api::transactions::txn_offset_commit::TXN_TOPIC_IDS_FROM;
 use corelog_base::{ErrorCode, Uuid};
 use corelog_coordinator::group::txn_commit_error;
+use corelog_protocol::messages::extended::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use corelog_protocol::messages::*;
 use corelog_security::acl::Operation::{Delete, Describe, Read, Write};
 use corelog_security::acl::ResourceType::{Group, Topic, TransactionalId};
+
+fn may_read(ctx: &RequestContext, id: Option<Uuid>, name: &str) -> bool {
+    match id {
+        // The handler answers unknown ids.
+        Some(id) => ctx.shard.image().topic_by_id(&id).is_none_or(|topic| ctx.authorize(Read, Topic, &topic.name)),
+        None => ctx.authorize(Read, Topic, name),
+    }
+}
 
 pub fn offset_commit(ctx: &RequestContext, request: &mut OffsetCommitRequest) -> Verdict<OffsetCommitResponse> {
     use offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
@@ -24,12 +34,9 @@ pub fn offset_commit(ctx: &RequestContext, request: &mut OffsetCommitRequest) ->
         let topics = request.topics.iter().map(|topic| refused(topic, GROUP_DENIED)).collect();
         return Verdict::Refuse(OffsetCommitResponse { topics, ..Default::default() });
     }
-    let image = ctx.shard.image();
-    let denied = take_denied(&mut request.topics, |topic| match ctx.api_version >= TOPIC_IDS_FROM {
-        // The handler answers unknown ids.
-        true => image.topic_by_id(&topic.topic_id).is_none_or(|topic| ctx.authorize(Read, Topic, &topic.name)),
-        false => ctx.authorize(Read, Topic, &topic.name),
-    });
+    let has_ids = ctx.api_version >= TOPIC_IDS_FROM;
+    let denied =
+        take_denied(&mut request.topics, |topic| may_read(ctx, has_ids.then_some(topic.topic_id), &topic.name));
     Verdict::amend(move |_, response: &mut OffsetCommitResponse| {
         response.topics.splice(..0, denied.iter().map(|topic| refused(topic, TOPIC_DENIED)));
     })
@@ -45,7 +52,9 @@ pub fn txn_offset_commit(
     if let Err(error) = checked {
         return Verdict::Refuse(txn_commit_error(request, error));
     }
-    let topics = take_denied(&mut request.topics, |topic| ctx.authorize(Read, Topic, &topic.name));
+    let has_ids = ctx.api_version >= TXN_TOPIC_IDS_FROM;
+    let topics =
+        take_denied(&mut request.topics, |topic| may_read(ctx, has_ids.then_some(topic.topic_id), &topic.name));
     let denied = TxnOffsetCommitRequest { topics, ..Default::default() };
     Verdict::amend(move |_, response: &mut TxnOffsetCommitResponse| {
         response.topics.splice(..0, txn_commit_error(&denied, ErrorCode::TopicAuthorizationFailed).topics);

@@ -80,6 +80,7 @@ table! {
     UpdateFeatures               [Alter Cluster] cluster::guard;
     DescribeCluster              [Describe Cluster] in_handler;
     DescribeProducers            [Read Topic] topics::describe_producers;
+    UnregisterController         [Alter Cluster] cluster::guard;
     UnregisterBroker             [Alter Cluster] cluster::guard;
     DescribeTransactions         [Describe TransactionalId, Describe Topic] transactions::describe;
     ListTransactions             [Describe TransactionalId] transactions::list;
@@ -102,6 +103,7 @@ table! {
     ReadShareGroupStateSummary   [ClusterAction Cluster] cluster::guard;
     StreamsGroupHeartbeat        [Read Group, Describe Topic, Create Cluster, Create Topic] in_handler;
     StreamsGroupDescribe         [Describe Group, Describe Topic] groups::streams_describe;
+    StreamsGroupTopologyDescriptionUpdate [Read Group] in_handler;
     DescribeShareGroupOffsets    [Describe Group, Describe Topic] offsets::describe_share_offsets;
     AlterShareGroupOffsets       [Read Group, Read Topic] offsets::alter_share_offsets;
     DeleteShareGroupOffsets      [Delete Group, Read Topic] offsets::delete_share_offsets;

@@ -1,4 +1,4 @@
-//! ApiVersions (key 18, v0-4): what is served, straight from the table (KIP-511, 584).
+//! ApiVersions (key 18, v0-5): what is served, straight from the table (KIP-511, 584, 1242).
 
 use crate::api::RequestContext;
 use crate::api::reply::{Close, Reply, Response};
@@ -7,11 +7,11 @@ use crate::telemetry::ClientAttributes;
 use bytes::Bytes;
 use corelog_base::ErrorCode;
 use corelog_metadata::features;
-use corelog_protocol::messages::api_versions_request::ApiVersionsRequest;
-use corelog_protocol::messages::api_versions_response::{
+use corelog_protocol::messages::extended::api_versions_request::ApiVersionsRequest;
+use corelog_protocol::messages::extended::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use corelog_protocol::{ApiKey, Str, decode_request};
+use corelog_protocol::{ApiKey, Str, decode_request, messages};
 use std::rc::Rc;
 
 /// Answers any version: one that is not served gets a v0 body that names ours.
@@ -26,10 +26,8 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         Ok(request) => request,
         Err(e) => return Reply::Close(Close::Malformed(e)),
     };
-    if ctx.api_version >= 3
-        && !(is_software(&request.client_software_name) && is_software(&request.client_software_version))
-    {
-        let code = ErrorCode::InvalidRequest.code();
+    if let Err(error) = check(&ctx, &request) {
+        let code = error.code();
         return send(&ApiVersionsResponse { error_code: code, ..ApiVersionsResponse::default() }, ctx.api_version);
     }
     if ctx.api_version >= 3 {
@@ -40,6 +38,18 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     let mut response = answer(&ctx);
     ctx.throttle(&mut response);
     send(&response, ctx.api_version)
+}
+
+fn check(ctx: &RequestContext, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
+    let names_software = is_software(&request.client_software_name) && is_software(&request.client_software_version);
+    if (ctx.api_version >= 3 && !names_software) || request.cluster_id.is_some() != (request.node_id != -1) {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let own = &ctx.shard.shared.identity;
+    let is_misrouted =
+        request.cluster_id.as_deref().is_some_and(|id| (id, request.node_id) != (&*own.cluster_id, own.node_id.0));
+    // As in Kafka, only brokers check this.
+    if is_misrouted && !ctx.shard.is_controller() { Err(ErrorCode::RebootstrapRequired) } else { Ok(()) }
 }
 
 fn answer(ctx: &RequestContext) -> ApiVersionsResponse {
@@ -70,19 +80,19 @@ fn answer(ctx: &RequestContext) -> ApiVersionsResponse {
                     .map(|quorum| ("kraft.version", quorum.kraft_version()))
                     .filter(|it| it.1 > 0),
             )
+            .chain(of_quorum.map(|feature| (&*feature.name, feature.max_version_level)))
             .map(|(name, level)| FinalizedFeatureKey {
                 name: Str::from(name),
                 max_version_level: level,
                 min_version_level: level,
             })
-            .chain(of_quorum.cloned())
             .collect(),
         ..ApiVersionsResponse::default()
     }
 }
 
 /// A forwarded request keeps its version, which the controller must therefore support too.
-fn offered(api: &table::Api, controller: Option<&ApiVersionsResponse>) -> Option<ApiVersion> {
+fn offered(api: &table::Api, controller: Option<&messages::ApiVersionsResponse>) -> Option<ApiVersion> {
     let ours = line(api);
     let Some(controller) = controller.filter(|_| api.forwardable) else { return Some(ours) };
     let theirs = controller.api_keys.iter().find(|theirs| theirs.api_key == ours.api_key)?;

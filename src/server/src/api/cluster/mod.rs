@@ -9,4 +9,5 @@ pub(super) mod push_telemetry;
 pub(super) mod registry_envelope;
 pub(super) mod remove_raft_voter;
 pub(super) mod unregister_broker;
+pub(super) mod unregister_controller;
 pub(super) mod update_features;

@@ -133,7 +133,8 @@ fn group(ctx: &RequestContext, image: &MetadataImage, name: &str) -> Vec<ConfigE
         let synonym = |value: &str, source| Synonym { name: key.name.into(), value: Some(value.to_owned()), source };
         let set = overrides.get(key.name);
         let mut synonyms: Vec<_> = set.map(|value| synonym(value, ConfigSource::Group)).into_iter().collect();
-        let of_broker = broker.iter().find(|entry| entry.name.strip_prefix("group.") == Some(key.name));
+        let default_key = if key.name == "streams.assignor.name" { "streams.assignors" } else { key.name };
+        let of_broker = broker.iter().find(|entry| entry.name.strip_prefix("group.") == Some(default_key));
         match of_broker {
             Some(entry) => synonyms.extend(entry.synonyms.iter().cloned()),
             None => synonyms.extend(key.default.map(|value| synonym(value, ConfigSource::Default))),

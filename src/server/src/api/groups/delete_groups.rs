@@ -1,4 +1,4 @@
-//! DeleteGroups (key 42, v0-2): groups without members go, with their offsets (KIP-229).
+//! DeleteGroups (key 42, v0-3): groups without members go, with their offsets (KIP-229).
 
 use crate::api::RequestContext;
 use crate::api::coordinate::ask;
@@ -10,8 +10,8 @@ use corelog_base::ErrorCode;
 use corelog_coordinator::group::share::Partitioned;
 use corelog_coordinator::group::{Answer, Groups, Request};
 use corelog_protocol::Str;
-use corelog_protocol::messages::delete_groups_response::DeletableGroupResult;
-use corelog_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
+use corelog_protocol::messages::extended::delete_groups_response::DeletableGroupResult;
+use corelog_protocol::messages::extended::{DeleteGroupsRequest, DeleteGroupsResponse};
 use std::collections::HashSet;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ async fn delete_progress(ctx: &Rc<RequestContext>, groups: &mut Vec<Str>) -> Res
         };
         if let Some(error) = error {
             groups.pop();
-            failed.push(DeletableGroupResult { group_id: id, error_code: error.code() });
+            failed.push(DeletableGroupResult { group_id: id, error_code: error.code(), error_message: None });
         }
     }
     Ok(failed)

@@ -14,4 +14,5 @@ pub(super) mod offset_delete;
 pub(super) mod offset_fetch;
 pub(super) mod streams_group_describe;
 pub(super) mod streams_group_heartbeat;
+pub(super) mod streams_topology_description;
 pub(super) mod sync_group;

@@ -2,19 +2,28 @@
 
 use crate::api::cluster::describe_cluster::{CONTROLLERS, authorized_operations, refuse_endpoint_type};
 use crate::api::{Close, RequestContext};
+use corelog_base::ErrorCode;
+use corelog_metadata::features::METADATA_VERSION_CONTROLLER_REGISTRATION;
 use corelog_protocol::messages::DescribeClusterRequest;
 use corelog_protocol::messages::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
 use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: DescribeClusterRequest) -> Result<DescribeClusterResponse, Close> {
+    let image = ctx.shard.image();
+    if (1..METADATA_VERSION_CONTROLLER_REGISTRATION).contains(&image.metadata_version()) {
+        return Ok(DescribeClusterResponse {
+            error_code: ErrorCode::UnsupportedVersion.code(),
+            error_message: Some("Controllers register only from metadata.version 3.7 on. Connect to a broker.".into()),
+            ..Default::default()
+        });
+    }
     if let Err(error) = ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME) {
         return Ok(DescribeClusterResponse { error_code: error.code(), ..Default::default() });
     }
     if request.endpoint_type != CONTROLLERS {
         return Ok(refuse_endpoint_type(request.endpoint_type, ctx.api_version));
     }
-    let image = ctx.shard.image();
     let controllers = image.controllers().filter_map(|controller| {
         let endpoint = controller.end_points.iter().find(|endpoint| *endpoint.name == *ctx.connection.listener)?;
         Some(DescribeClusterBroker {

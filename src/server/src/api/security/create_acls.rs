@@ -20,7 +20,7 @@ pub async fn handle(ctx: &RequestContext, request: CreateAclsRequest) -> Result<
     let outcomes = if ctx.has_authorizer() {
         let wanted: Vec<Acl> = request.creations.iter().map(acl).collect();
         let created = change_metadata(&ctx.shard, move |image, circumstances| {
-            create_acls(image.acls(), &wanted, &mut || (circumstances.random)())
+            create_acls(image.acls(), &wanted, image.metadata_version(), &mut || (circumstances.random)())
         });
         created.await.unwrap_or_else(|error| vec![Err(error.into()); count])
     } else {

@@ -67,7 +67,6 @@ async fn describe_here(shard: Rc<Shard>, items: Vec<Item<()>>) -> Vec<(usize, Pa
         let index = item.id.partition;
         let answer = match shard.partition(&item.id) {
             None => failed(index, shard.why_absent(&item.id), None),
-            Some(partition) if partition.leads().is_none() => failed(index, ErrorCode::NotLeaderOrFollower, None),
             Some(partition) => PartitionResponse {
                 partition_index: index,
                 active_producers: partition.with_log(|log| log.producers().iter().map(state).collect()),

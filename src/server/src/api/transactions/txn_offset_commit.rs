@@ -1,4 +1,4 @@
-//! TxnOffsetCommit (key 28, v0-5): offsets of a group that count once a transaction commits (KIP-98, 447). From v5 on the
+//! TxnOffsetCommit (key 28, v0-6): offsets of a group that count once a transaction commits (KIP-98, 447). From v5 on the
 //! commit itself adds the group's partition to the transaction (KIP-890).
 
 use crate::api::RequestContext;
@@ -7,15 +7,17 @@ use crate::api::reply::Close;
 use crate::api::transactions::common::{add_as_leader, write_error};
 use crate::shard::coordination::{begin_verification, verifies_transactions};
 use corelog_base::topic::GROUP_METADATA_TOPIC;
-use corelog_base::{ErrorCode, ProducerEpoch, ProducerId, TopicIdPartition, TopicPartition};
+use corelog_base::{ErrorCode, ProducerEpoch, ProducerId, TopicIdPartition, TopicPartition, Uuid};
 use corelog_coordinator::group::{Groups, Request, txn_commit_error};
 use corelog_coordinator::transaction::AddKind;
 use corelog_log::Verification;
 use corelog_metadata::MetadataImage;
-use corelog_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
-use corelog_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use corelog_protocol::messages::extended::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
+use corelog_protocol::messages::extended::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use std::collections::VecDeque;
 
+/// Since this version topics have ids, and clients know GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319).
+pub const TXN_TOPIC_IDS_FROM: i16 = 6;
 /// Since this version the client leaves adding the partition to the commit.
 const IMPLICIT_FROM: i16 = 5;
 /// Since this version clients know TRANSACTION_ABORTABLE.
@@ -29,12 +31,22 @@ pub async fn handle(
     mut request: TxnOffsetCommitRequest,
 ) -> Result<TxnOffsetCommitResponse, Close> {
     let image = ctx.shard.image();
+    let has_ids = ctx.api_version >= TXN_TOPIC_IDS_FROM;
+    for topic in &mut request.topics {
+        if has_ids {
+            topic.name = image.topic_by_id(&topic.topic_id).map(|found| (&*found.name).into()).unwrap_or_default();
+        } else {
+            // The id tells this topic from a later one of that name.
+            topic.topic_id = image.topic_by_name(&topic.name).map_or(Uuid::ZERO, |found| found.id);
+        }
+    }
     let mut response = txn_commit_error(&request, ErrorCode::None);
     response.topics.retain(|topic| !topic.partitions.is_empty() || image.topic_by_name(&topic.name).is_none());
     for topic in &mut response.topics {
         for partition in &mut topic.partitions {
             partition.error_code = match exists(&image, &topic.name, partition.partition_index) {
                 true => ASKED,
+                false if has_ids && topic.name.is_empty() => ErrorCode::UnknownTopicId.code(),
                 false => ErrorCode::UnknownTopicOrPartition.code(),
             };
         }
@@ -51,10 +63,14 @@ pub async fn handle(
     let mut errors: VecDeque<i16> =
         answer.topics.into_iter().flat_map(|t| t.partitions).map(|p| p.error_code).collect();
     for slot in response.topics.iter_mut().flat_map(|t| &mut t.partitions).filter(|p| p.error_code == ASKED) {
-        slot.error_code = errors.pop_front().unwrap_or(ErrorCode::UnknownServerError.code());
-        if slot.error_code == ErrorCode::CoordinatorLoadInProgress.code() && ctx.api_version < LOADING_FROM {
-            slot.error_code = ErrorCode::CoordinatorNotAvailable.code();
-        }
+        let error = match errors.pop_front().map_or(ErrorCode::UnknownServerError, ErrorCode::from_wire) {
+            ErrorCode::CoordinatorLoadInProgress if ctx.api_version < LOADING_FROM => {
+                ErrorCode::CoordinatorNotAvailable
+            }
+            ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch if !has_ids => ErrorCode::IllegalGeneration,
+            error => error,
+        };
+        slot.error_code = error.code();
     }
     Ok(response)
 }

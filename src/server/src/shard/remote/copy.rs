@@ -47,7 +47,7 @@ fn choose(logs: &RemoteLogs, partition: &Partition) -> Option<Upload> {
     let segments = index.segments(partition.id)?;
     let source = partition.with_log(|log| {
         refresh(log, segments);
-        log.next_upload(last_stable)
+        log.next_upload(last_stable).filter(|_| !log.is_upload_delayed(corelog_ring::clock::now().wall))
     })?;
     let segment_bytes = partition.with_log(|log| log.config().segment_bytes);
     Some(Upload { id: partition.id, topic: partition.name.topic.clone(), source, segment_bytes, chosen_in })

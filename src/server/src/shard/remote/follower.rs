@@ -2,8 +2,8 @@
 
 use super::RemoteLogs;
 use super::metadata::Metadata;
-use super::metadata_topic::{LeaderClient, RequestError};
 use crate::partition::{EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
+use crate::shard::leader_client::{LeaderClient, RequestError};
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::{BrokerId, LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::peer::leader::{Leader, check};

@@ -3,9 +3,9 @@
 //! Nothing polls the topic in between: it is read before each scan, before an upload, and after each write.
 
 use super::RemoteLogs;
-use super::metadata_topic::{LeaderClient, RequestError};
 use crate::partition::{EARLIEST, LATEST};
 use crate::shard::Shard;
+use crate::shard::leader_client::{LeaderClient, RequestError};
 use bytes::Bytes;
 use corelog_base::local::join_all;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC as TOPIC;
@@ -53,7 +53,7 @@ impl Metadata {
         let (source, mut batch) = (self.source_of(id).await?, BatchBuilder::new(Offset::ZERO));
         values.iter().for_each(|value| batch.append(self.shard.now().wall, None, Some(value), &[]));
         let before = self.position(source).next;
-        let append = async { LeaderClient::of_metadata(&self.shard, source)?.append(batch.build()).await };
+        let append = async { LeaderClient::of(&self.shard, source)?.append(batch.build()).await };
         let base = append.await.map_err(|error| format!("cannot write to {TOPIC}-{}: {error}", source.partition))?;
         if base < before {
             self.read_again(source, base).await;
@@ -133,7 +133,7 @@ impl Metadata {
     }
 
     async fn list_offset(&self, source: TopicIdPartition, marker: i64) -> Result<Offset, String> {
-        let ask = async { LeaderClient::of_metadata(&self.shard, source)?.list_offset(marker, BrokerId::NONE).await };
+        let ask = async { LeaderClient::of(&self.shard, source)?.list_offset(marker, BrokerId::NONE).await };
         ask.await.map_err(|error| unreadable(source, error))
     }
 
@@ -143,7 +143,7 @@ impl Metadata {
             if from >= end {
                 return Ok(());
             }
-            match async { LeaderClient::of_metadata(&self.shard, source)?.fetch(from).await }.await {
+            match async { LeaderClient::of(&self.shard, source)?.fetch(from).await }.await {
                 Ok(batches) => self.apply(source, from, batches).await?,
                 Err(RequestError::Refused(ErrorCode::OffsetOutOfRange)) => self.skip_deleted(source, from).await?,
                 Err(error) => return Err(unreadable(source, error)),

@@ -30,7 +30,7 @@ pub use status::{RemoteCounts, RemoteFacts, RemoteSizes, RemoteTopicFacts};
 pub(super) use verify::verify_before;
 
 use super::Shard;
-use crate::partition::Partition;
+use super::leader_client::on_owner;
 use corelog_base::local::Lock;
 use corelog_base::services::ServiceKind;
 use corelog_base::{ErrorCode, TopicIdPartition};
@@ -42,7 +42,6 @@ use corelog_remote_storage::{RemoteStorage, StorageConfig, StorageError};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::rc::Rc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -156,22 +155,4 @@ fn with_lineage<R>(
     let (partition, index) = (shard.partition(&id).ok_or(ReadFailure::Absent)?, logs.index());
     let segments = index.segments(id).ok_or(ReadFailure::NotReady)?;
     Ok(partition.with_log(|log| look(log, Lineage { segments, epochs: log.epochs() })))
-}
-
-/// Starts `work` on the core that owns the partition. `None` where this broker does not have it open.
-async fn on_owner<R, F>(
-    shard: &Rc<Shard>,
-    id: TopicIdPartition,
-    work: impl FnOnce(&Rc<Shard>, Rc<Partition>) -> F + Send + 'static,
-) -> Option<R>
-where
-    R: Send + 'static,
-    F: Future<Output = R> + 'static,
-{
-    shard.placement.locations.until_settled([id].into_iter()).await;
-    let call = shard.call(shard.placement.owner_of(&id), move |owner| {
-        let started = owner.partition(&id).map(|partition| work(&owner, partition));
-        async move { Some(started?.await) }
-    });
-    call.await.ok().flatten()
 }

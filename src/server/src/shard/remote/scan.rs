@@ -105,12 +105,14 @@ impl Scan {
         let now = self.shard.now();
         let (since, segment_ms) = partition.with_log(|log| (log.not_uploaded_since(), log.config().segment_ms));
         let age_ms = since.map_or(0, |since| now.wall.0.saturating_sub(since.0));
-        [sizes.copy_lag_ms, sizes.copy_overdue_ms] =
-            [age_ms, age_ms.saturating_sub(segment_ms)].map(|ms| ms.max(0) as u64);
+        let (is_delayed, tiered) = partition.with_log(|log| (log.is_upload_delayed(now.wall), log.config().tiered));
+        let allowed_ms = segment_ms.saturating_add(tiered.map_or(0, |it| it.copy_lag_ms.max(0)));
+        let overdue_ms = if is_delayed { 0 } else { age_ms.saturating_sub(allowed_ms) };
+        [sizes.copy_lag_ms, sizes.copy_overdue_ms] = [age_ms, overdue_ms].map(|ms| ms.max(0) as u64);
         if partition.with_log(|log| log.is_due_for_upload(now.wall).then(|| log.roll(now))).is_some() {
             self.shard.maintenance.flusher.mark_dirty(partition);
         }
-        self.found.with_uploads.extend(has_upload.then_some(partition.id));
+        self.found.with_uploads.extend((has_upload && !is_delayed).then_some(partition.id));
         self.found.with_deletions.extend((sizes.delete_lag_segments > 0).then_some(partition.id));
         sizes
     }

@@ -82,6 +82,7 @@ pub fn limits(settings: &ShareGroupSettings) -> Limits {
         record_locks_max: i64::from(settings.partition_max_record_locks),
         lock_duration: Duration::from_millis(u64::try_from(settings.record_lock_duration_ms).unwrap_or(0)),
         renews: settings.renew_enabled,
+        has_dead_letters: settings.dead_letter_topic.is_some(),
     }
 }
 
@@ -183,7 +184,7 @@ fn next_to_read(queue: &Queue, partition: &Partition, settings: &ShareGroupSetti
     from.flatten()
 }
 
-async fn read(
+pub(super) async fn read(
     shard: &Rc<Shard>,
     partition: &Rc<Partition>,
     settings: &ShareGroupSettings,

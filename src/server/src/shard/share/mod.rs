@@ -6,6 +6,8 @@
 
 mod acknowledge;
 mod batches;
+mod dead_letter_batch;
+mod dead_letters;
 mod fetch;
 mod persist;
 mod queue;
@@ -23,6 +25,7 @@ use corelog_base::{ErrorCode, LeaderEpoch, TopicIdPartition};
 use corelog_config::ShareGroupSettings;
 use corelog_coordinator::share::Key;
 use corelog_metadata::ResourceType;
+use corelog_metadata::features::{SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS};
 use persist::persist;
 use queue::Queue;
 use session::{SessionId, ShareSessions};
@@ -188,8 +191,10 @@ impl ShareFacts {
 
 /// The numbers of `group`, as they are now.
 pub fn share_settings(shard: &Shard, group: &str) -> ShareGroupSettings {
-    let own = shard.image().config(ResourceType::Group, group);
-    shard.shared.config.share.for_group(&own)
+    let image = shard.image();
+    let mut settings = shard.shared.config.share.for_group(&image.config(ResourceType::Group, group));
+    settings.dead_letter_topic.take_if(|_| image.feature(SHARE_VERSION) < SHARE_VERSION_DEAD_LETTERS);
+    settings
 }
 
 /// A session is over: on every core what its member holds is free again, and queues nobody uses end.

@@ -1,5 +1,6 @@
 //! States on their way to the share coordinator and back.
 
+use super::dead_letters::write_due_dead_letters;
 use super::queue::Queue;
 use super::{Shard, ShareError};
 use crate::shard::coordination::{ask_share_coordinator, ask_share_state};
@@ -69,7 +70,7 @@ async fn send_share_writes(shard: Rc<Shard>, queue: Rc<Queue>) {
     }
 }
 
-fn complete_share_write(shard: &Shard, queue: &Rc<Queue>, id: TransitionId, answer: &Answer) -> Written {
+fn complete_share_write(shard: &Rc<Shard>, queue: &Rc<Queue>, id: TransitionId, answer: &Answer) -> Written {
     let outcome = match answer {
         Answer::Refused(refusal) => {
             Err(ShareError { error: mapped(refusal.error), message: refusal.message.map(str::to_owned) })
@@ -85,6 +86,7 @@ fn complete_share_write(shard: &Shard, queue: &Rc<Queue>, id: TransitionId, answ
     {
         shard.share_queues.end(queue, error);
     }
+    write_due_dead_letters(shard, queue);
     outcome
 }
 

@@ -38,6 +38,8 @@ pub struct Queue {
     pub state_epoch: Cell<i32>,
     /// Writes that wait for their turn.
     pub writes: RefCell<PendingWrites>,
+    /// A task is writing dead letters.
+    pub is_archiving: Cell<bool>,
     phase: RefCell<Phase>,
     reading: Cell<bool>,
     users: RefCell<HashMap<Arc<str>, SessionId>>,
@@ -56,6 +58,7 @@ impl Queue {
             state_epoch: Cell::new(0),
             writes: RefCell::default(),
             phase: RefCell::new(Phase::Starting),
+            is_archiving: Cell::new(false),
             reading: Cell::new(false),
             users: RefCell::default(),
             _charge: charge,
@@ -140,9 +143,9 @@ impl Queue {
         users.get(member) == Some(&session) && users.remove(member).is_some()
     }
 
-    /// True where no member uses it.
+    /// True where no member uses it, and no dead letter is due.
     pub fn is_unused(&self) -> bool {
-        self.users.borrow().is_empty()
+        self.users.borrow().is_empty() && !self.is_archiving.get()
     }
 }
 

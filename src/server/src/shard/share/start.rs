@@ -1,6 +1,7 @@
 //! Initializes a share partition from its stored state, or from the group's offset reset policy
 //! (`SharePartition.maybeInitialize`), then watches its acquisition locks.
 
+use super::dead_letters::write_due_dead_letters;
 use super::persist::{mapped, persist};
 use super::queue::Queue;
 use super::{Shard, share_settings};
@@ -33,6 +34,7 @@ pub(super) fn start_queue(shard: &Rc<Shard>, queue: Rc<Queue>, partition: &Rc<Pa
         match begun {
             Ok(begun) => {
                 queue.activate(begun);
+                write_due_dead_letters(&shard, &queue);
                 watch_locks(&shard, queue).await;
             }
             // The next fetch tells it, and the one after begins anew.

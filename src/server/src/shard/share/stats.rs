@@ -18,6 +18,10 @@ pub struct ShareStats {
     pub acknowledged: Cell<[u64; ACKNOWLEDGE_TYPES.len()]>,
     /// Records that were held for too long.
     pub locks_timed_out: Cell<u64>,
+    /// Records whose dead letter was written.
+    pub dead_letters_written: Cell<u64>,
+    /// Records that were archived without their dead letter.
+    pub dead_letters_dropped: Cell<u64>,
 }
 
 /// Topics' shares of the requests of share consumers.

@@ -4,6 +4,7 @@ use super::listener_url;
 use crate::client::cluster::At;
 use crate::client::{ClientError, Endpoint};
 use crate::commands::connect::{Properties, load};
+use crate::commands::nodes::cluster::unregister_controller;
 use crate::commands::print::separated;
 use crate::commands::{ConnectAnyNode, Streams, ToolError};
 use clap::Args;
@@ -27,6 +28,9 @@ pub struct Remove {
     /// The controller's directory id, as describe --status prints it
     #[arg(long, short = 'd', value_name = "UUID", allow_hyphen_values = true)]
     controller_directory_id: String,
+    /// Also unregister the controller, so that it no longer holds back feature upgrades
+    #[arg(long)]
+    unregister: bool,
     /// Print what would be done, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -82,7 +86,17 @@ impl Remove {
         }
         let verb = if self.dry_run { "DRY RUN of removing" } else { "Removed" };
         // Kafka prints two spaces.
-        Ok(writeln!(streams.out, "{verb}  KRaft controller {id} with directory id {directory}")?)
+        writeln!(streams.out, "{verb}  KRaft controller {id} with directory id {directory}")?;
+        if self.unregister && self.dry_run {
+            writeln!(streams.out, "DRY RUN of unregistering KRaft controller {id}")?;
+        } else if self.unregister {
+            unregister_controller(&mut cluster, id).map_err(|error| {
+                let retry = format!("corelog cluster unregister-controller --id {id}");
+                ToolError::Failed(format!("Failed to unregister controller {id}: {error}\nTo try again: {retry}"))
+            })?;
+            writeln!(streams.out, "Unregistered KRaft controller {id}")?;
+        }
+        Ok(())
     }
 }
 

@@ -3,8 +3,8 @@
 use super::support::*;
 use crate::group::Request;
 use crate::group::tests::consumer::group_setting;
-use corelog_protocol::messages::StreamsGroupHeartbeatRequest;
-use corelog_protocol::messages::delete_groups_response::DeletableGroupResult;
+use corelog_protocol::messages::extended::StreamsGroupHeartbeatRequest;
+use corelog_protocol::messages::extended::delete_groups_response::DeletableGroupResult;
 
 #[test]
 fn the_first_member_gets_all_tasks_at_once() {
@@ -202,9 +202,9 @@ fn members_are_told_who_can_be_asked_for_what() {
     let answer = world.stream_answer(first);
     // As in Kafka, whose group is not there yet when it counts.
     assert_eq!(answer.endpoint_information_epoch, 0);
-    let known = |answer: corelog_protocol::messages::StreamsGroupHeartbeatResponse| {
+    let known = |answer: corelog_protocol::messages::extended::StreamsGroupHeartbeatResponse| {
         answer.partitions_by_user_endpoint.map(|all| {
-            let count = |topics: &[corelog_protocol::messages::streams_group_heartbeat_response::TopicPartition]| {
+            let count = |topics: &[corelog_protocol::messages::extended::streams_group_heartbeat_response::TopicPartition]| {
                 topics.iter().map(|topic| (topic.topic.to_string(), topic.partitions.len())).collect::<Vec<_>>()
             };
             all.iter()
@@ -261,5 +261,25 @@ fn all_of_it_is_read_back() {
     assert_eq!(world.streams_group(), lived);
     // Sessions begin anew, also of those who never come back.
     world.pass(46_000);
+    assert_eq!(world.streams_state(), "Empty");
+}
+
+#[test]
+fn a_static_member_returns_to_its_tasks_without_a_rebalance() {
+    use corelog_base::ErrorCode::{FencedInstanceId, UnreleasedInstanceId};
+    let fixed = |request| StreamsGroupHeartbeatRequest {
+        instance_id: Some("i".into()),
+        process_id: Some("p".into()),
+        ..request
+    };
+    let mut world = streams_world();
+    let first = world.stream(fixed(joining("a")));
+    assert_eq!(world.stream(fixed(joining("b"))).error, UnreleasedInstanceId.code());
+    assert_eq!(world.stream(fixed(beating("a", -2))).epoch, -2);
+    let second = world.stream(fixed(joining("b")));
+    assert_eq!((second.error, second.epoch, second.has), (0, first.epoch, first.has));
+    assert_eq!(world.stream(fixed(beating("a", first.epoch))).error, FencedInstanceId.code());
+    world.stream(fixed(beating("b", -2)));
+    world.pass(45_001);
     assert_eq!(world.streams_state(), "Empty");
 }

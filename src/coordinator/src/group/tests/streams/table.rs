@@ -5,15 +5,17 @@ use crate::group::tests::harness::World;
 use crate::group::{Caller, Request};
 use corelog_base::ErrorCode;
 use corelog_log::Verification;
-use corelog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use corelog_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use corelog_protocol::messages::streams_group_heartbeat_request::{TaskIds, TaskOffset};
-use corelog_protocol::messages::txn_offset_commit_request::{
+use corelog_protocol::messages::extended::streams_group_heartbeat_request::{TaskIds, TaskOffset};
+use corelog_protocol::messages::extended::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
+use corelog_protocol::messages::extended::{
+    StreamsGroupHeartbeatRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+};
+use corelog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use corelog_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use corelog_protocol::messages::{
-    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, StreamsGroupHeartbeatRequest,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse, offset_delete_request,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, offset_delete_request,
 };
 
 type Heartbeat = StreamsGroupHeartbeatRequest;
@@ -46,12 +48,9 @@ fn requests_that_make_no_sense_are_invalid() {
         ("does not say what it warms up", Heartbeat { warmup_tasks: None, ..first() }),
         ("owns something", Heartbeat { active_tasks: some(), ..first() }),
         ("no topology", Heartbeat { topology: None, ..first() }),
-        ("a static member", Heartbeat { instance_id: Some("i".into()), ..first() }),
-        ("a static member leaves", Heartbeat { instance_id: Some("i".into()), ..beating("a", -2) }),
+        ("blank instance id", Heartbeat { instance_id: Some(" ".into()), ..first() }),
         ("static leave without instance", beating("a", -2)),
         ("epoch below -2", beating("a", -3)),
-        ("offsets of tasks", Heartbeat { task_offsets: Some(vec![TaskOffset::default()]), ..first() }),
-        ("ends of tasks", Heartbeat { task_end_offsets: Some(vec![]), ..first() }),
         ("warm-up tasks", Heartbeat { warmup_tasks: some(), ..first() }),
         ("patterns of sources", Heartbeat { topology: regex, ..first() }),
         ("a topology later on", Heartbeat { topology: Some(word_count()), ..beating("a", 3) }),
@@ -81,6 +80,11 @@ fn members_are_told_apart_by_id_and_epoch() {
         ("the epoch before, owning too much", owning("a", 2, &b), ErrorCode::FencedMemberEpoch),
         ("the epoch before, owning nothing else", owning("a", 2, &a), ErrorCode::None),
         ("the epoch before, owning nothing", owning("a", 2, &Has::default()), ErrorCode::None),
+        (
+            "offsets of tasks",
+            Heartbeat { task_offsets: Some(vec![TaskOffset::default()]), ..beating("a", 3) },
+            ErrorCode::None,
+        ),
         ("its epoch", beating("a", 3), ErrorCode::None),
         ("begins anew", joining("a"), ErrorCode::None),
         ("a subtopology that is not", owning("a", 3, &active(&[("9", 0)])), ErrorCode::InvalidRequest),
@@ -154,7 +158,7 @@ fn who_may_commit_in_a_transaction() {
         ("its epoch", "a", 3, ErrorCode::None),
         ("a producer that names nobody", "", -1, ErrorCode::None),
         ("an earlier epoch, of a task it had then", "a", 2, ErrorCode::None),
-        ("a later epoch", "a", 4, ErrorCode::IllegalGeneration),
+        ("a later epoch", "a", 4, ErrorCode::StaleMemberEpoch),
         ("an unknown member", "x", 3, ErrorCode::UnknownMemberId),
     ] {
         let request = TxnOffsetCommitRequest {
@@ -163,6 +167,7 @@ fn who_may_commit_in_a_transaction() {
             member_id: member.into(),
             generation_id: epoch,
             topics: vec![TxnOffsetCommitRequestTopic {
+                topic_id: Default::default(),
                 name: "in".into(),
                 partitions: vec![TxnOffsetCommitRequestPartition { partition_index: own, ..Default::default() }],
             }],

@@ -8,6 +8,9 @@ use corelog_base::{ErrorCode, TopicIdPartition};
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
+/// From this version on a name stands for the zero topic id.
+const TOPIC_IDS_FROM: i16 = 13;
+
 pub struct ReadAccess<'a> {
     ctx: &'a RequestContext,
     image: &'a MetadataImage,
@@ -41,6 +44,7 @@ impl<'a> ReadAccess<'a> {
     fn resolve_topic(&self, topic: &TopicKey) -> Result<&'a TopicImage, ErrorCode> {
         let found = match topic {
             TopicKey::Id(id) => self.image.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId),
+            TopicKey::Name(_) if self.ctx.api_version >= TOPIC_IDS_FROM => return Err(ErrorCode::UnknownTopicId),
             TopicKey::Name(name) => self.image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition),
         };
         let may_read = |name| self.ctx.authorize(Operation::Read, ResourceType::Topic, name);

@@ -1,0 +1,188 @@
+//! Writes a share partition's dead letters to its group's dead-letter topic, and then archives their records (KIP-1191).
+//!
+//! A share partition has one such task at most, with one batch in flight. The records stay in flight meanwhile, so
+//! `share.partition.max.record.locks` bounds the backlog.
+
+use super::dead_letter_batch::DeadLetterBatch;
+use super::persist::persist;
+use super::queue::Queue;
+use super::{Shard, fetch, share_settings};
+use crate::shard::leader_client::{LeaderClient, RequestError};
+use crate::shard::{Requester, create_topics_for};
+use bytes::Bytes;
+use corelog_base::{ErrorCode, Offset, TopicIdPartition};
+use corelog_config::{ShareGroupSettings, topic};
+use corelog_coordinator::share_partition::DeadLetters;
+use corelog_metadata::ResourceType;
+use corelog_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use corelog_ring::runtime;
+use std::rc::Rc;
+use std::time::Duration;
+
+const ENABLE: &str = "errors.deadletterqueue.group.enable";
+const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
+const READ_BYTES: u32 = 1 << 20;
+const BACKOFF: Duration = Duration::from_millis(100);
+const BACKOFF_STEPS_MAX: u32 = 20;
+const ALL_OFFSETS: Offset = Offset(i64::MAX);
+
+/// Why no dead letter was written.
+#[derive(Debug, thiserror::Error)]
+enum WriteError {
+    #[error("the group no longer has a dead-letter topic")]
+    TurnedOff,
+    #[error("the topic's name does not begin with {PREFIX}")]
+    WrongPrefix,
+    #[error("the topic does not exist, and {AUTO_CREATE} is off")]
+    MissingTopic,
+    #[error("the topic does not have {ENABLE}=true")]
+    NotEnabled,
+    #[error("the topic refuses them: {0}")]
+    Refused(ErrorCode),
+    /// The only kind that is retried.
+    #[error(transparent)]
+    Unavailable(RequestError),
+}
+
+impl<E: Into<RequestError>> From<E> for WriteError {
+    fn from(error: E) -> Self {
+        use ErrorCode::*;
+        match error.into() {
+            RequestError::Refused(
+                code @ (InvalidRecord
+                | MessageTooLarge
+                | RecordListTooLarge
+                | InvalidTopicException
+                | PolicyViolation
+                | TopicAuthorizationFailed),
+            ) => Self::Refused(code),
+            other => Self::Unavailable(other),
+        }
+    }
+}
+
+/// Starts the task, if `queue` needs one and has none.
+pub(super) fn write_due_dead_letters(shard: &Rc<Shard>, queue: &Rc<Queue>) {
+    if queue.with(|share| share.dead_letters().next()).flatten().is_some() && !queue.is_archiving.replace(true) {
+        runtime::spawn(archive_all(shard.clone(), queue.clone())).detach();
+    }
+}
+
+async fn archive_all(shard: Rc<Shard>, queue: Rc<Queue>) {
+    let (mut failures, stats, group) = (0, &shard.stats.share, &*queue.key.group);
+    while let Some(letters) = queue.with(|share| Vec::from_iter(share.dead_letters())).filter(|it| !it.is_empty()) {
+        let (end, counter) = match write_batch(&shard, &queue, &letters).await {
+            Ok(end) => (end, &stats.dead_letters_written),
+            Err(WriteError::Unavailable(error)) => {
+                failures += 1;
+                if failures % BACKOFF_STEPS_MAX == 0 {
+                    tracing::warn!(group, "cannot write dead letters yet; their records stay in flight: {error}");
+                }
+                runtime::sleep(BACKOFF * failures.min(BACKOFF_STEPS_MAX)).await;
+                continue;
+            }
+            Err(error) => {
+                let partition = shard.partition(&queue.id()).map(|it| it.name.to_string());
+                let (first, last) = (letters[0].first.0, letters[letters.len() - 1].last.0);
+                tracing::error!(group, partition, first, last, "archiving records without dead letters: {error}");
+                (ALL_OFFSETS, &stats.dead_letters_dropped)
+            }
+        };
+        failures = 0;
+        let Some(write) = queue.with(|share| share.archive(&letters, end)) else { break };
+        counter.set(counter.get() + write.batches.iter().map(|it| it.last.0.abs_diff(it.first.0) + 1).sum::<u64>());
+        // If this fails, the start offset of a later write covers these records.
+        drop(persist(&shard, &queue, write).await);
+    }
+    queue.is_archiving.set(false);
+    if queue.is_unused() {
+        shard.share_queues.end(&queue, ErrorCode::NotLeaderOrFollower);
+    }
+}
+
+/// Returns the offset before which all `letters` are written.
+async fn write_batch(shard: &Rc<Shard>, queue: &Queue, letters: &[DeadLetters]) -> Result<Offset, WriteError> {
+    let settings = share_settings(shard, &queue.key.group);
+    let name = settings.dead_letter_topic.as_deref().ok_or(WriteError::TurnedOff)?;
+    let (destination, bytes_max) = find_destination(shard, name, queue.key.partition).await?;
+    let leader = LeaderClient::of(shard, destination)?;
+    let source = shard.partition(&queue.id()).ok_or(ErrorCode::NotLeaderOrFollower)?.name.clone();
+    let (originals, end) = match settings.copies_dead_letters {
+        true => read_originals(shard, queue, &settings, letters[0].first).await?,
+        false => (Bytes::new(), ALL_OFFSETS),
+    };
+    let (group, now) = (queue.key.group.clone(), shard.now().wall);
+    let batch = DeadLetterBatch { group, source, letters: letters.to_vec(), originals, end, bytes_max, now };
+    let (batch, end) = runtime::blocking_for_requests(move || batch.build()).await;
+    leader.append(batch).await?;
+    Ok(end)
+}
+
+/// The partition of the dead-letter topic, and its `max.message.bytes`. No ACL applies, so the prefix and the topic's
+/// own consent are all that keeps a group's settings from writing to any topic.
+async fn find_destination(
+    shard: &Rc<Shard>,
+    name: &str,
+    source_partition: i32,
+) -> Result<(TopicIdPartition, usize), WriteError> {
+    let (image, live) = (shard.image(), shard.live());
+    if !name.starts_with(live.settings.text(PREFIX).unwrap_or_default()) {
+        return Err(WriteError::WrongPrefix);
+    }
+    let Some(found) = image.topic_by_name(name) else {
+        if !live.settings.flag(AUTO_CREATE) {
+            return Err(WriteError::MissingTopic);
+        }
+        create_topic(shard, name).await?;
+        return Err(ErrorCode::LeaderNotAvailable.into());
+    };
+    let config = topic::resolve(image.config(ResourceType::Topic, name).iter(), &live.topic_defaults);
+    if !config.takes_dead_letters {
+        return Err(WriteError::NotEnabled);
+    }
+    let partition = source_partition % (found.partition_count() as i32).max(1);
+    Ok((
+        TopicIdPartition { topic_id: found.id, partition },
+        config.max_message_bytes.min(config.segment_bytes) as usize,
+    ))
+}
+
+async fn create_topic(shard: &Rc<Shard>, name: &str) -> Result<(), ErrorCode> {
+    let entry = |(name, value): (&str, &str)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
+    let configs = [(ENABLE, "true"), ("message.timestamp.type", "CreateTime")].map(entry).into();
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: Vec::new(),
+        configs,
+    };
+    let refused = create_topics_for(shard, Requester::BROKER, vec![topic]).await?;
+    refused.first().map_or(Ok(()), |result| Err(ErrorCode::from_wire(result.error_code)))
+}
+
+/// The batches at `from`. If the log no longer has that offset, none, and the offset at which it has records again.
+async fn read_originals(
+    shard: &Rc<Shard>,
+    queue: &Queue,
+    settings: &ShareGroupSettings,
+    from: Offset,
+) -> Result<(Bytes, Offset), RequestError> {
+    let partition = shard.partition(&queue.id()).ok_or(ErrorCode::NotLeaderOrFollower)?;
+    if from < partition.start_offset() {
+        return Ok((Bytes::new(), partition.start_offset()));
+    }
+    if from >= partition.end_offset() {
+        return Ok((Bytes::new(), ALL_OFFSETS));
+    }
+    let fetched = fetch::read(shard, &partition, settings, from, READ_BYTES).await;
+    let batches = match (fetched.error, &fetched.records) {
+        // The remote tier has not answered yet, or a new leader's high watermark is behind.
+        (ErrorCode::None, _) if fetched.is_empty() => return Err(ErrorCode::OffsetNotAvailable.into()),
+        (ErrorCode::None, Some(range)) => range.file.read(range.position, range.len as usize).await?,
+        (ErrorCode::None, None) => *fetched.remote.unwrap_or_default(),
+        (error, _) => return Err(error.into()),
+    };
+    Ok((batches, ALL_OFFSETS))
+}
