@@ -109,9 +109,12 @@ kafka_jars() { # the tools (and the broker) of Apache Kafka, and sources, which 
   mvn -q -B -f tests/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$tools/kafka" || return
   mvn -q -B -f tests/pom.xml dependency:copy-dependencies -DincludeScope=runtime -Dclassifier=sources \
     -DexcludeArtifactIds=kafka-streams,rocksdbjni -Dmdep.failOnMissingClassifierArtifact=false -DoutputDirectory="$tools/kafka-sources" || return
-  rm -rf "$tools/kafka-3.9.1" # the older release that directories are taken over from, with ZooKeeper
-  mvn -q -B -f tests/pom.xml -Dkafka.version=3.9.1 dependency:copy-dependencies -DincludeScope=runtime \
-    -DexcludeArtifactIds=kafka-streams,rocksdbjni -DoutputDirectory="$tools/kafka-3.9.1" || return
+  local release
+  for release in 3.9.1 4.4.0; do # the oldest that directories are taken over from, and that of the Java nodes
+    rm -rf "$tools/kafka-$release"
+    mvn -q -B -f tests/pom.xml -Dkafka.version=$release dependency:copy-dependencies -DincludeScope=runtime \
+      -DoutputDirectory="$tools/kafka-$release" || return
+  done
   cp tests/pom.xml "$tools/kafka/pom.xml"
 }
 object_stores() { tests/object_stores/install.sh "$tools"; } # MinIO, and Azurite for the long tests
@@ -188,7 +191,7 @@ scenario_tools() {
   step "object stores" wait "$stores"
   { tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
   step "Avro" avro_jar
-  step "JVM archives" env -C tests python3 -m harness.jvm "$tools/kafka" "$tools/kafka-3.9.1"
+  step "JVM archives" env -C tests python3 -m harness.jvm "$tools"/kafka{,-3.9.1,-4.4.0}
   step "old clients" wait "$old"
   step "registry clients" tests/registry_clients/install.sh "$tools"
 }

@@ -31,6 +31,7 @@ def _absent_markers():
         "long": not LONG and "are slow variants: LONG=1",
         "corelog": not IS_CORELOG and "test what Apache Kafka does not have",
         "karapace": not os.environ.get("KARAPACE") and "need Karapace: KARAPACE=COMMAND",
+        "previous_release": not os.environ.get("PREVIOUS_RELEASE") and "need the last release: PREVIOUS_RELEASE=PROGRAM",
         "loop_mount": no_mounts and f"need loop mounts ({no_mounts})",
         "container": container.is_left_out() and "need root for containers",
     }

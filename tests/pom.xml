@@ -1,5 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Apache Kafka's own tools, which the scenarios drive, and its broker, on which they are proved first. -->
+<!-- Apache Kafka's own tools, which the scenarios drive, and its broker, on which they are proved first.
+     This release is the one whose tools print what corelog's print. scripts/test.sh also fetches an older and a newer one. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>corelog</groupId>

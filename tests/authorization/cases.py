@@ -137,6 +137,8 @@ def administration(c):
         DescribeQuorum=dict(Topics=topics(c, {}, ["a-topic"])),
         UpdateFeatures=dict(FeatureUpdates=[dict(Feature="absent", MaxVersionLevel=1)]),
         UnregisterBroker=dict(BrokerId=9),
+        UnregisterController=dict(ControllerId=1),
+        StreamsGroupTopologyDescriptionUpdate=dict(GroupId="a-group", MemberId="m"),
         ListConfigResources=dict(ResourceTypes=[4]),
         AddRaftVoter=voter,
         RemoveRaftVoter=voter,
@@ -166,7 +168,7 @@ def changes_of_topics(c):
     yield Case("DeleteTopics", deletion("Name"), versions=(1, 6))
     yield Case("DeleteTopics", deletion("TopicId"), "by id", since(6))
     yield Case("Metadata", lambda user, _: dict(Topics=[dict(Name=f"a-auto-{user}")]), "auto-creation", since(13))
-    yield Case("StreamsGroupHeartbeat", lambda user, _: streams_join(f"a-{user}", "a-topic", [f"a-log-{user}"]), "internal topics")
+    yield Case("StreamsGroupHeartbeat", lambda user, _: streams_join(f"a-{user}", "a-topic", [f"a-log-{user}"]), "internal topics", since(1))
 
 
 def cases(cluster):

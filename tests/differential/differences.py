@@ -1,4 +1,4 @@
-"""Where corelog answers otherwise than Apache Kafka 4.3.1 on purpose, or where Apache Kafka's answer is chance."""
+"""Where corelog answers otherwise than Apache Kafka 4.4.0 on purpose, or where Apache Kafka's answer is chance."""
 
 import re
 from typing import NamedTuple
@@ -30,7 +30,8 @@ KNOWN = [
     *(Known(key, rf"ErrorMessage: {REFUSAL}, {REFUSAL}", HASHED, r"\}, \{'Name'") for key in (33, 44)),
     Known(44, r"ErrorCode: (40, -1|-1, 40)$", HASHED, r"ConfigOperation.*\}, \{'Name'.*ConfigOperation"),
     Known(9, r"ErrorCode: -1, 25", "Apache Kafka fails inside over a member epoch of no member", "'MemberId': None"),
-    *(Known(key, r"ErrorMessage: ['\"].*, ['\"]", "a reason in our own words") for key in (66, 68, 76, 77, 78, 79, 88, 90, 91, 92)),
+    *(Known(key, r"ErrorMessage: ['\"].*, ['\"]", "a reason in our own words") for key in (66, 68, 76, 77, 78, 79, 88, 90, 91, 92, 93, 94)),
+    *(Known(key, r"ErrorMessage: 'The \w+ epoch cannot be a negative|ErrorCode: 42, ", "as in Apache Kafka 4.3, an epoch of -1 is not checked", "Epoch': -1", ends=True) for key in (83, 84, 85)),
     *(
         Known(key, r"ErrorMessage: ['\"].*, None$", "a code's general words, which every client has itself")
         for key in (61, 76, 77, 78, 79, 83, 84, 85, 86, 87, 90, 91, 92)

@@ -254,7 +254,7 @@ class Sequence:
         self.add(31, Filters=[filter_] * self.pick(0, 1, 2))
 
     def features(self):
-        update = lambda: dict(Feature=self.pick("metadata.version", "kraft.version", "foo", "metadata.version"), MaxVersionLevel=self.pick(30, 29, 7, 0, 31, -1, 1), UpgradeType=self.pick(1, 2, 3, 0))  # noqa: E731
+        update = lambda: dict(Feature=self.pick("metadata.version", "kraft.version", "foo", "metadata.version"), MaxVersionLevel=self.pick(33, 32, 7, 0, 34, -1, 1), UpgradeType=self.pick(1, 2, 3, 0))  # noqa: E731
         self.add(57, self.pick(1, 2), FeatureUpdates=[update() for _ in range(self.pick(0, 1, 1))], ValidateOnly=True)
 
     def telemetry(self):

@@ -37,6 +37,7 @@ def brokers(name="pair"):
     try:
         for which in ("kafka", "corelog"):
             node = Node(directory / which, **PROPERTIES)
+            node.format += ["--release-version", node.release]
             node.format_by(which)
             nodes.append(node)
             node.start(which)

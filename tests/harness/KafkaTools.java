@@ -41,6 +41,10 @@ public class KafkaTools {
 
     public static void main(String[] args) throws Exception {
         PrintStream answers = System.out;
+        // A few tools call System.exit, which ends this JVM. What they have printed is the last answer.
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+            if (out != null && exitCode == null) answers.println("-1 0 " + encoded(out, out.size()) + " " + encoded(err, err.size()));
+        }));
         Exit.setExitProcedure((code, message) -> exit(code));
         Exit.setHaltProcedure((code, message) -> exit(code));
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.US_ASCII));

@@ -6,8 +6,8 @@ import signal
 import subprocess
 from pathlib import Path
 
-from .jvm import java
-from .paths import BROKER, CORELOG
+from .jvm import java, kafka
+from .paths import BROKER, CORELOG, NODE_RELEASE
 from .process import Late, die_with_us, free_port, run, until_listens, until_nobody_listens, until_logs
 
 IS_CORELOG = BROKER == "corelog"
@@ -75,8 +75,8 @@ class Broker:
         file = self.directory / "server.properties"
         file.write_text("".join(f"{key}={value}\n" for key, value in properties.items() if not key.startswith("corelog.")))
         if not (self.data / "meta.properties").exists():
-            run(java("kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", str(file)))
-        return java("kafka.Kafka", str(file), heap="-Xmx1g", level="WARN")
+            run(kafka(NODE_RELEASE, "kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", str(file)))
+        return kafka(NODE_RELEASE, "kafka.Kafka", str(file), heap="-Xmx1g", level="WARN")
 
     def _limited(self, argv):
         limits = [] if self.nofile is None else ["prlimit", f"--nofile={self.nofile}:{self.nofile}"]

@@ -24,7 +24,7 @@ from pathlib import Path
 from . import paths
 from .broker import IS_CORELOG, Broker
 from .cluster_admin import DEADLINE, ClusterAdmin, dotted, wait_for
-from .jvm import java, made_once
+from .jvm import kafka, made_once
 from .process import die_with_us, free_port, run
 
 JAVA = "java"
@@ -36,7 +36,6 @@ CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 FIRST_CONTROLLER = 100
 #: of the brokers 1, 2, 3, 4, ...: no two neighbours have a partition on the same core
 SHARDS = (16, 5, 1)
-BOOTSTRAP = "bootstrap.checkpoint"
 
 DEFAULTS = {
     "controller.listener.names": "CONTROLLER",
@@ -57,7 +56,7 @@ DEFAULTS = {
 
 
 class ClusterNode(Broker):
-    """A broker or a controller. Before a start, `kind`, `host`, `prefix` and `properties` may be changed. In a value,
+    """A broker or a controller. Before a start, `kind`, `release`, `program`, `host`, `prefix` and `properties` may be changed. In a value,
     `{host}` and `{port}` are the node's own; None removes a key. `port` must stay a PLAINTEXT listener for the harness."""
 
     def __init__(self, cluster, node_id, kind):
@@ -68,6 +67,7 @@ class ClusterNode(Broker):
         self.file = self.directory / "server.properties"
         self.log_dirs = [self.data]
         self.java_log_level = "WARN"
+        self.release, self.program = paths.NODE_RELEASE, paths.CORELOG
         self.frozen = False
 
     @property
@@ -111,7 +111,7 @@ class ClusterNode(Broker):
     def format(self, *flags, cluster_id=CLUSTER_ID):
         """Without flags, writes what `kafka-storage format` would, which saves a JVM."""
         properties = self.write()
-        command = java("kafka.tools.StorageTool") if self.kind == JAVA else [paths.CORELOG, "storage"]
+        command = kafka(self.release, "kafka.tools.StorageTool") if self.kind == JAVA else [self.program, "storage"]
         tool = lambda: run([*command, "format", "-t", cluster_id, "-c", self.file, "-g", *flags], timeout=DEADLINE)
         if flags or (self in self.cluster.controllers and self.kind != JAVA):
             tool()
@@ -119,12 +119,11 @@ class ClusterNode(Broker):
 
         def keep_bootstrap(template):
             tool()
-            shutil.copy(self.data / BOOTSTRAP, template)
+            shutil.copytree(properties.get("metadata.log.dir") or self.data, template / "data", ignore=shutil.ignore_patterns("meta.properties"))
 
         if self in self.cluster.controllers:
-            template = made_once("bootstrap", sorted(jar.name for jar in paths.KAFKA_JARS.iterdir()), keep_bootstrap)
-            self.data.mkdir(exist_ok=True)
-            shutil.copy(template / BOOTSTRAP, self.data)
+            template = made_once("bootstrap", self.release, keep_bootstrap)
+            shutil.copytree(template / "data", properties.get("metadata.log.dir") or self.data, dirs_exist_ok=True)
         for directory in map(Path, [*properties["log.dirs"].split(","), *filter(None, [properties.get("metadata.log.dir")])]):
             directory.mkdir(parents=True, exist_ok=True)
             directory_id = base64.urlsafe_b64encode(b"\1" + os.urandom(15)).decode().rstrip("=")
@@ -136,8 +135,8 @@ class ClusterNode(Broker):
         if not any((directory / "meta.properties").exists() for directory in self.log_dirs):
             self.format(*self.format_flags)
         if self.kind == JAVA:
-            return java("kafka.Kafka", self.file, level=self.java_log_level)
-        return [str(paths.CORELOG), str(self.file)]
+            return kafka(self.release, "kafka.Kafka", self.file, level=self.java_log_level)
+        return [str(self.program), str(self.file)]
 
     def start(self, kind=None, wait=True, **properties):
         """Starts it, from now on as `kind`; with `wait`, returns when it serves."""

@@ -5,10 +5,11 @@ import fcntl
 import hashlib
 import shutil
 import sys
+import zipfile
 from functools import cache
 from pathlib import Path
 
-from .paths import KAFKA_JARS, LOG4J, TARGET
+from .paths import KAFKA_JARS, LOG4J, TARGET, TOOLS, TOOLS_RELEASE
 from .process import free_port, run
 
 CACHE = TARGET / "test-jvm"
@@ -37,8 +38,12 @@ def _fingerprint(jars):
 
 def _compiled(source, jars):
     def make(directory):
+        with zipfile.ZipFile(next(jars.glob("kafka-clients*.jar"))) as clients:  # Kafka 4.4 has moved this class
+            exit_class = next(name for name in clients.namelist() if name.endswith("/Exit.class"))
+        copy = directory / source.name
+        copy.write_text(source.read_text().replace("org.apache.kafka.common.utils.Exit", exit_class.removesuffix(".class").replace("/", ".")))
         javac = ["java", *QUICK, "-m", "jdk.compiler/com.sun.tools.javac.Main", "-proc:none", "-encoding", "UTF-8"]
-        run([*javac, "-cp", ":".join(map(str, jars.glob("*.jar"))), "-d", directory, source], timeout=170)
+        run([*javac, "-cp", ":".join(map(str, jars.glob("*.jar"))), "-d", directory, copy], timeout=170)
 
     return made_once(source.stem, (source.read_bytes(), _fingerprint(jars)), make)
 
@@ -81,6 +86,15 @@ def java(*argv, heap="-Xmx512m", level="ERROR", jars=KAFKA_JARS, class_path=None
             class_path += f":{_compiled(source, jars)}"
             argv[main] = source.stem
     return ["java", *options, "-cp", class_path, *argv]
+
+
+def jars_of(release):
+    return KAFKA_JARS if release == TOOLS_RELEASE else TOOLS / f"kafka-{release}"
+
+
+def kafka(release, *argv, **how):
+    """The command line that runs a class of a release of Apache Kafka."""
+    return java(*argv, jars=jars_of(release), **how)
 
 
 if __name__ == "__main__":  # ahead of the scenarios, so that none spends its time limit on an archive

@@ -4,27 +4,18 @@ import re
 import signal
 import subprocess
 
-from .broker import free_port, java
+from .broker import free_port
 from .clients import tool
-from .paths import CORELOG, KAFKA_JARS, ROOT, TOOLS
+from .jvm import kafka
+from .paths import CORELOG, NODE_RELEASE, ROOT
 from .process import die_with_us, run, until_listens, until_nobody_listens
 
 #: Apache Kafka waits up to 9 s for the session of a broker that was killed
 START_DEADLINE = 150
-NEWEST = "4.3.1"
-
-
-def jars(release):
-    return KAFKA_JARS if release == NEWEST else TOOLS / f"kafka-{release}"
-
-
-def kafka(release, *argv, **how):
-    """The command line that runs a class of a release of Apache Kafka."""
-    return java(*argv, jars=jars(release), **how)
 
 
 class Node:
-    def __init__(self, directory, quorum="voters", release=NEWEST, **properties):
+    def __init__(self, directory, quorum="voters", release=NODE_RELEASE, **properties):
         directory.mkdir(parents=True)
         self.directory, self.data, self.port, self.release = directory, directory / "data", free_port(), release
         controller = f"127.0.0.1:{self.port + 1}"
@@ -85,7 +76,7 @@ class Node:
     def tail(self):
         return "\n".join(self.log.read_text(errors="replace").splitlines()[-30:])
 
-    def tell(self, *words, release=NEWEST, timeout=240):
+    def tell(self, *words, release=NODE_RELEASE, timeout=240):
         """Runs `TakeOver.java`: the lines it prints."""
         program = str(ROOT / "tests" / "harness" / "TakeOver.java")
         done = run(kafka(release, program, words[0], self.address, *words[1:]), timeout=timeout)
@@ -109,6 +100,5 @@ class Node:
         """The metadata log and its snapshots, as Apache Kafka's own tool reads them."""
         directory = self.data / "__cluster_metadata-0"
         files = sorted([*directory.glob("*.log"), *directory.glob("*.checkpoint")])
-        return "".join(
-            tool("kafka-dump-log", "--cluster-metadata-decoder", "--files", file).out for file in files
-        )
+        dump = kafka(NODE_RELEASE, "org.apache.kafka.tools.DumpLogSegments", "--cluster-metadata-decoder", "--files")
+        return "".join(run([*dump, file], timeout=90).out for file in files)

@@ -14,6 +14,10 @@ CORELOG = Path(os.environ.get("CORELOG_BIN", TARGET / "release" / "corelog"))
 RDK = Path(os.environ.get("RDK_BIN", TOOLS / "librdkafka" / "release" / "rdk"))
 FRANZ_GO = TOOLS / "franz-go"
 KAFKA_JARS = TOOLS / "kafka"
+#: of KAFKA_JARS: corelog's tools keep the output of this release
+TOOLS_RELEASE = "4.3.1"
+#: of Java brokers and controllers
+NODE_RELEASE = os.environ.get("KAFKA_RELEASE", "4.4.0")
 LOG4J = ROOT / "tests" / "log4j2.xml"
 #: The long form of the scenarios (tests/README.md).
 LONG = os.environ.get("LONG") == "1"

@@ -3,8 +3,8 @@
 from collections import Counter
 
 from . import clients
-from .broker import java
-from .paths import ROOT
+from .jvm import kafka
+from .paths import NODE_RELEASE, ROOT
 from .process import Running, run
 
 PROGRAM = str(ROOT / "tests" / "harness" / "StreamsGroups.java")
@@ -28,7 +28,7 @@ class Instance(Running):
     """One process of the application; `port` stands for it among the others."""
 
     def __init__(self, broker, application, state, port):
-        super().__init__(java(PROGRAM, broker.address, application, str(state), str(port), level="OFF"), f"instance {port}")
+        super().__init__(kafka(NODE_RELEASE, PROGRAM, broker.address, application, str(state), str(port), level="OFF"), f"instance {port}")
         self.port = port
 
     def where(self, word):

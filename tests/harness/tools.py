@@ -7,9 +7,9 @@ import tempfile
 import time
 from dataclasses import dataclass
 
-from .broker import java
 from .clients import KAFKA_TOOLS
-from .paths import CORELOG, ROOT
+from .jvm import kafka
+from .paths import CORELOG, ROOT, TOOLS_RELEASE
 from .process import die_with_us
 
 #: the tools by the names of their scripts, without `kafka-`
@@ -36,20 +36,27 @@ class Said:
 class KafkaTools:
     """`KafkaTools.java`: takes command lines, one after another."""
 
-    def __init__(self):
+    def __init__(self, release=TOOLS_RELEASE):
+        self.release = release
+        self.start()
+
+    def start(self):
         program = str(ROOT / "tests" / "harness" / "KafkaTools.java")
         self.process = subprocess.Popen(
-            die_with_us(java(program, level="OFF")), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+            die_with_us(kafka(self.release, program, level="OFF")), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
 
     def run(self, name, *argv, input=""):
-        words = [input, CLASSES[name], *map(str, argv)]
+        words = [input, CLASSES.get(name, name), *map(str, argv)]
         line = " ".join("=" + base64.b64encode(word.encode()).decode() for word in words)
         self.process.stdin.write(line + "\n")
         self.process.stdin.flush()
         answer = self.process.stdout.readline()
         assert answer, "the JVM of Apache Kafka's tools has ended"
         code, ms, out, err = answer.split()
+        if code == "-1":
+            self.close()
+            self.start()
         text = lambda word: base64.b64decode(word[1:]).decode()
         return Said(int(code), text(out), text(err), float(ms))
 

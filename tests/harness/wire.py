@@ -79,7 +79,7 @@ class Message:
 
 @cache
 def messages():
-    """All requests and responses, by (kind, key); headers by (kind, name)."""
+    """Requests, responses and metadata records by (kind, key); the other messages by (kind, name)."""
     found = {}
     for file in sorted((ROOT / "src" / "protocol" / "schema").glob("*.schema")):
         stack = []
@@ -89,7 +89,7 @@ def messages():
             depth = (len(line) - len(line.lstrip())) // 2
             if depth == 0:
                 message = Message(line)
-                found[message.kind, message.name if message.kind == "header" else message.key] = message
+                found[message.kind, message.key if message.kind in ("request", "response", "metadata") else message.name] = message
                 stack = [message.fields]
                 continue
             if line.split()[0] == "struct":

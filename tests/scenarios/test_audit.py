@@ -69,6 +69,7 @@ REQUESTS = [
     ("AlterShareGroupOffsets", 0, dict(GroupId="g", Topics=[dict(TopicName="t", Partitions=[{}])]), "GROUP g", "GROUP_ID_NOT_FOUND", {}),
     ("DeleteGroups", 2, dict(GroupsNames=["g"]), "GROUP g", "OK", {}),
     ("UpdateFeatures", 2, dict(FeatureUpdates=[dict(Feature="share.version", UpgradeType=2)]), "FEATURE share.version", "OK", dict(level=0)),
+    ("UnregisterController", 0, dict(ControllerId=1), "CONTROLLER 1", "INVALID_REQUEST", {}),
     ("UnregisterBroker", 0, dict(BrokerId=9), "BROKER 9", "BROKER_ID_NOT_REGISTERED", {}),
     ("DeleteTopics", 5, dict(TopicNames=["t"]), "TOPIC t", "OK", {}),
     ("Metadata", 9, dict(Topics=[dict(Name="auto")], AllowAutoTopicCreation=True), "TOPIC auto", "OK", dict(auto_created=True)),

@@ -83,6 +83,7 @@ FORWARDED = {
     "DescribeQuorum": dict(Topics=[dict(TopicName="t", Partitions=[dict(PartitionIndex=0)])]),
     "UpdateFeatures": dict(FeatureUpdates=[dict(Feature="unknown", MaxVersionLevel=1)]),
     "UnregisterBroker": dict(BrokerId=9),
+    "UnregisterController": dict(ControllerId=9),
     "AddRaftVoter": dict(ClusterId="another", VoterId=9),
     "RemoveRaftVoter": dict(ClusterId="another", VoterId=9),
 }

@@ -1,6 +1,6 @@
 """Configurations of topics and brokers: set at creation, altered while the broker runs, described, kept.
 
-Field by field and word by word what Apache Kafka 4.3.1 answers; the same file runs on it."""
+Field by field and word by word what Apache Kafka 4.4.0 answers; the same file runs on it."""
 
 import os
 import socket

@@ -1,4 +1,4 @@
-"""Short form of `scripts/dev/differential.sh`: what Apache Kafka 4.3.1 answered to some hundred sequences of requests, asked of
+"""Short form of `scripts/dev/differential.sh`: what Apache Kafka 4.4.0 answered to some hundred sequences of requests, asked of
 corelog alone."""
 
 import pytest
@@ -6,12 +6,14 @@ import pytest
 from differential import PROPERTIES, recorded
 from differential.compare import Comparison
 from differential.side import Side
+from harness.tools import ours
 
 
 @pytest.mark.corelog
 def test_answers_are_those_that_apache_kafka_gave(make_broker):
     versions, chunks = recorded.read()
     broker = make_broker(**{key.replace(".", "_"): value for key, value in PROPERTIES.items()}).start()
+    assert ours("features", "--bootstrap-server", broker.address, "upgrade", "--feature", "metadata.version=33", "--feature", "share.version=2").code == 0
     side, comparison = Side(broker.address), Comparison()
     side.prepare(versions)
     for chunk, answers in chunks:

@@ -25,10 +25,13 @@ def broker(_module_brokers, keys):
     authority, broker.jwks = certificates.authority(broker.directory), broker.directory / "jwks.json"
     broker.jwks.write_text(jwt.jwks(keys["RSA"]))
     with jwt.Provider(jwt.jwks(*keys.values()), authority.issue("provider")) as provider:
-        jwt.allow_urls(broker, provider.url, broker.jwks.as_uri())
+        jwt.allow_urls(broker, provider.url, broker.jwks.as_uri(), (broker.directory / "any.json").as_uri())
         options = {"unsecuredLoginStringClaim_sub": "unused", **authority.trust_store()}
         broker.https = add_listener(broker, "HTTPS", {"OAUTHBEARER": options}, jwt.validator_keys(provider.url))
         lax = {key: value for key, value in jwt.validator_keys(broker.jwks.as_uri()).items() if "expected" not in key}
+        (own_file := broker.directory / "any.json").write_text(jwt.jwks(keys["RSA"]))
+        any_audience = {"sasl.oauthbearer.allow.unverified.audience": "true", "sasl.oauthbearer.jwks.endpoint.url": own_file.as_uri()}
+        broker.any_audience = add_listener(broker, "ANY", {"OAUTHBEARER": {}}, lax | any_audience)
         broker.file = add_listener(broker, "FILE", {"OAUTHBEARER": {}}, lax | {"sasl.oauthbearer.sub.claim.name": "email"})
         options = {"unsecuredLoginStringClaim_sub": "unused", "unsecuredValidatorRequiredScope": "read write"}
         broker.unsecured = add_listener(broker, "UNSECURED", {"OAUTHBEARER": options})
@@ -61,6 +64,10 @@ def test_claims(broker, keys):
     for claim, values in invalid.items():
         for value in values:
             assert login(broker.https, keys["RSA"].token(**{claim: value})) == INVALID, (claim, value)
+
+
+def test_the_audience_can_be_left_unverified(broker, keys):
+    assert [login(broker.any_audience, keys["RSA"].token(aud=audience)) for audience in (None, "other")] == ["alice"] * 2
 
 
 def test_the_session_ends_with_the_token(broker, keys):

@@ -1,4 +1,4 @@
-"""Apache Kafka 3.9 and 4.3 hand over a directory with everything in it, and take it back with what was added."""
+"""Apache Kafka 3.9, 4.3 and 4.4 hand over a directory with everything in it, and take it back with what was added."""
 
 import os
 import re
@@ -46,9 +46,9 @@ def verify(*dirs):
 
 
 #: A minute each.
-WAYS = [("4.3.1", "kill", "stop")]
+WAYS = [("4.4.0", "kill", "stop")]
 if LONG or os.environ.get("TAKE_OVER") == "all":
-    WAYS += [("3.9.1", "stop", "kill"), ("3.9.1", "kill", "stop"), ("4.3.1", "stop", "kill")]
+    WAYS += [("3.9.1", "stop", "kill"), ("3.9.1", "kill", "stop"), ("4.3.1", "kill", "stop"), ("4.3.1", "stop", "kill"), ("4.4.0", "stop", "kill")]
 
 
 def end(node, how):
@@ -60,7 +60,7 @@ def end(node, how):
 def test_everything_goes_there_and_back(make_node, release, kafka_ends, corelog_ends):
     """Records of five codecs and several segments, transactions committed, aborted and open, groups of both protocols,
     credentials and features: the same for clients on either broker, also what is added under corelog."""
-    modern = ["modern"] if release == "4.3.1" else []
+    modern = ["modern"] if release != "3.9.1" else []
     node = make_node(release=release)
     node.format_by("kafka")
     node.start("kafka")

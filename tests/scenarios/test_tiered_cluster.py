@@ -1,10 +1,12 @@
 """Tiered storage in clusters: new replicas, changes of the leader, and Java brokers with Aiven's plugin."""
 
+import os
+
 import pytest
 
 from harness.cluster import CORELOG, JAVA, wait_for
 from harness.observe import metric
-from harness.tiered import EARLIEST, LATEST_TIERED, Topic, plugin_properties, timestamp
+from harness.tiered import EARLIEST, LATEST_TIERED, Topic, health, plugin_properties, timestamp
 
 pytestmark = pytest.mark.corelog
 
@@ -60,3 +62,29 @@ def test_both_kinds_of_broker_share_a_tiered_topic_and_a_node_changes_its_kind(m
         assert topic.list_offset(EARLIEST)["Offset"] == 0 and topic.objects(tmp_path)
         assert topic.configure(retention_ms=1000) == 0
         wait_for(lambda: not topic.objects(tmp_path), f"the objects of {topic.name} are deleted")
+
+
+@pytest.mark.previous_release
+@pytest.mark.timeout(400)
+def test_a_rolling_upgrade_adopts_the_store_and_kafka_reads_the_result(make_cluster, tmp_path):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], **plugin_properties(tmp_path, 3))
+    old, new = os.environ["PREVIOUS_RELEASE"], cluster[1].program
+    for node in cluster.nodes:
+        node.program = old
+    topic = Topic(cluster.start(), "t", [1, 2, 3]).write(20).wait_until_remote()
+
+    def lead_in_turn(leaders):
+        for partition in range(3):
+            cluster.wait_for_isr("__remote_log_metadata", partition=partition)
+        cluster.wait_for_isr("t")
+        for leader in leaders:
+            cluster.move_leader("t", leader)
+            topic.write(10).wait_until_remote().check_records()
+
+    for node_id, program in [(1, new), (1, old), (1, new), (100, new), (2, new), (3, new)]:
+        cluster[node_id].program = program
+        cluster[node_id].restart()
+        lead_in_turn([1, 2, 3])
+    wait_for(lambda: {health(node)["status"] for node in cluster.brokers} == {"ok"}, lambda: [health(node) for node in cluster.brokers])
+    cluster[3].restart(JAVA)
+    lead_in_turn([3, 1])

@@ -5,6 +5,7 @@ import ctypes
 import json
 import shutil
 import struct
+import time
 
 import crc32c
 import pytest
@@ -171,6 +172,18 @@ def test_copying_is_stopped_and_tiering_turned_off_and_on_by_kafkas_rules(node, 
     assert topic.list_offset(EARLIEST)["Offset"] == 20
     assert topic.configure(**TIERED, remote_log_copy_disable="false") == 0
     topic.wait_until_remote().check_records(20)
+
+
+@pytest.mark.parametrize("lag", [{"remote.copy.lag.ms": -1, "remote.copy.lag.bytes": 2000}, {"remote.copy.lag.ms": None}], ids=["bytes", "age"])
+def test_a_copy_lag_holds_back_the_newest_segments(node, root, lag):
+    older_than_offset_10 = int(time.time() * 1000) - timestamp(10)
+    topic = Topic(node, f"lagging{len(lag)}", **{key: limit or older_than_offset_10 for key, limit in lag.items()}).write(30)
+    topic.wait_for_offset(LATEST_TIERED, 9)
+    Topic(node, f"eager{len(lag)}").write(20).wait_until_remote()
+    assert topic.segment_starts(root) == [0]
+    assert topic.configure(remote_copy_lag_ms=2, local_retention_ms=1) == INVALID_CONFIG
+    assert topic.configure(remote_copy_lag_ms=0) == 0
+    topic.wait_for_offset(LATEST_TIERED, 19)
 
 
 def test_an_outage_loses_nothing_blocks_no_local_read_and_leaves_no_object(node, root):

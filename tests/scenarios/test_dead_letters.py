@@ -1,0 +1,127 @@
+"""Dead-letter topics of share groups (KIP-1191), and what counts as a delivery."""
+
+import itertools
+from contextlib import closing
+
+import pytest
+from kafka.record.memory_records import MemoryRecords
+
+from harness import clients
+from harness.admin import SET, incremental_alter
+from harness.cluster import CORELOG, JAVA
+from harness.cluster_admin import wait_for
+from harness.observe import metric
+from harness.share import share
+from harness.tools import ours
+from harness.wire import Connection
+
+GROUP, REJECT = 32, 3
+ENABLED = {"errors.deadletterqueue.group.enable": "true"}
+REJECTED, EXHAUSTED = "Offset rejected by client.", "Offset delivery count exceeded the threshold."
+
+
+@pytest.fixture(scope="module")
+def cluster(module_clusters):
+    quick = {"group.share.heartbeat.interval.ms": 200, "group.share.min.heartbeat.interval.ms": 200}
+    made = module_clusters(CORELOG, CORELOG, JAVA, controllers=[CORELOG], errors_deadletterqueue_auto_create_topics_enable="true", **quick).start()
+    assert ours("features", "--bootstrap-server", made.address, "upgrade", "--release-version", "4.4").code == 0
+    return made
+
+
+def prepare(cluster, name, dead_letter_topic, replicas=(1,), **settings):
+    """A topic and a group of this name. A broker that knows the topic knows the group's settings."""
+    settings = {"share.auto.offset.reset": "earliest", "errors.deadletterqueue.topic.name": dead_letter_topic, "errors.deadletterqueue.copy.record.enable": "true", **settings}
+    assert incremental_alter(cluster[1].address, (GROUP, name, [(key, SET, value) for key, value in settings.items()]))[0][0] == 0
+    cluster.create_topic(name, [list(replicas)])
+
+
+def letters(cluster, topic, count):
+    """The key, the value and the headers without their prefix, by source offset."""
+    def read():
+        stored = MemoryRecords(b"".join(cluster.wait_for_leader(topic).batches(topic)))
+        records = [record for batch in iter(stored.next_batch, None) for record in batch]
+        found = [{name.removeprefix("__dlq.errors."): text.decode() for name, text in it.headers} | {"key": it.key, "value": it.value} for it in records]
+        return len(found) >= count and sorted(found, key=lambda it: int(it["offset"]))
+
+    return wait_for(read, f"{count} dead letters")
+
+
+def session(cluster, name, verdict=None, until=lambda acquired: acquired):
+    """Fetches, and closes the session with `verdict` for what it got. Returns the delivery counts."""
+    member, epochs, acquired = dict(GroupId=name, MemberId="AAAAAAAAQACAAAAAAAAAAA"), itertools.count(), []
+
+    def assignment():
+        coordinator = cluster.ask(10, 3, Key=name)["NodeId"]
+        answer = coordinator > 0 and cluster.ask(76, 1, cluster[coordinator], **member, SubscribedTopicNames=[name])
+        return answer and answer["Assignment"] and answer["Assignment"]["TopicPartitions"]
+
+    topic_id = wait_for(assignment, "an assignment")[0]["TopicId"]
+    topics = lambda **more: [dict(TopicId=topic_id, Partitions=[dict(PartitionIndex=0, **more)])]
+    with closing(Connection(cluster.wait_for_leader(name).address)) as leader:
+        def fetch():
+            answer = leader.ask(78, 1, **member, ShareSessionEpoch=next(epochs), MaxWaitMs=200, MinBytes=1, MaxRecords=500, BatchSize=500, Topics=topics())
+            acquired.extend(it for topic in answer["Responses"] for partition in topic["Partitions"] for it in partition["AcquiredRecords"])
+            return until(acquired)
+
+        wait_for(fetch, "records")
+        batches = [dict(FirstOffset=it["FirstOffset"], LastOffset=it["LastOffset"], AcknowledgeTypes=[verdict]) for it in acquired]
+        closed = leader.ask(79, 1, **member, ShareSessionEpoch=-1, Topics=topics(AcknowledgementBatches=batches) if verdict else [])
+        assert not closed["ErrorCode"] and not any(it["ErrorCode"] for topic in closed["Responses"] for it in topic["Partitions"])
+    return [it["DeliveryCount"] for it in acquired]
+
+
+@pytest.mark.parametrize("leader", [1, 3], ids=["corelog", "kafka"])
+def test_rejected_and_exhausted_records_arrive_in_a_topic_that_the_broker_creates(cluster, leader):
+    name = f"verdicts{leader}"
+    prepare(cluster, name, f"dlq.{name}", [leader])
+    values = {offset: value.encode() for _, _, offset, _, value in share("verdicts", cluster, name, name)}
+    causes = {1: {"delivery.count": "5", "message": EXHAUSTED}, 2: {"delivery.count": "1", "message": REJECTED}}
+    common = {"topic": name, "partition": "0", "group": name, "key": None}
+    expected = [{**common, "offset": str(n), "value": values[n], **causes[n % 4]} for n in range(12) if n % 4 in causes]
+    assert letters(cluster, f"dlq.{name}", 6) == expected
+
+
+@pytest.mark.parametrize("leader", [1, 3], ids=["corelog", "kafka"])
+def test_a_record_that_ends_its_consumers_reaches_the_delivery_limit(cluster, leader):
+    name = f"poison{leader}"
+    prepare(cluster, name, f"dlq.{name}", [leader], **{"share.delivery.count.limit": "2", "errors.deadletterqueue.copy.record.enable": "false"})
+    assert cluster.produce(name, [b"poison"]) == 0
+    assert [session(cluster, name), session(cluster, name)] == [[1], [2]]
+    assert [(it["message"], it["value"]) for it in letters(cluster, f"dlq.{name}", 1)] == [(EXHAUSTED, None)]
+
+
+def test_copies_are_split_to_fit_and_one_that_cannot_fit_keeps_its_headers(cluster):
+    cluster.create_topic("dlq.small", [[1]], max_message_bytes=2000, **ENABLED)
+    prepare(cluster, "sizes", "dlq.small")
+    values = ["x" * (5000 if n == 7 else 600) for n in range(20)]
+    clients.rdk_produce(cluster, "sizes", [("k", value) for value in values], codec="zstd")
+    session(cluster, "sizes", REJECT, until=lambda acquired: acquired and acquired[-1]["LastOffset"] == 19)
+    assert [(it["key"], it["value"]) for it in letters(cluster, "dlq.small", 20)] == [(None, None) if n == 7 else (b"k", b"x" * 600) for n in range(20)]
+
+
+@pytest.mark.corelog
+@pytest.mark.parametrize("topic, configs", [("dlq.unwilling", {}), ("unprefixed", ENABLED)])
+def test_a_group_cannot_write_to_any_topic_and_is_not_stopped_by_that(cluster, topic, configs):
+    name, dropped = f"to-{topic}", lambda: metric(cluster[1], "corelog_share_dead_letters_dropped_total")
+    cluster.create_topic(topic, [[1]], **configs)
+    prepare(cluster, name, topic)
+    assert cluster.produce(name, [b"secret"]) == 0
+    before = dropped()
+    session(cluster, name, REJECT)
+    wait_for(lambda: dropped() == before + 1, "the record is archived")
+    assert cluster.high_watermark(topic) == 0
+
+
+@pytest.mark.corelog
+def test_a_dead_letter_waits_for_its_topic_and_a_java_leader_completes_it(cluster):
+    cluster.create_topic("dlq.away", [[2]], **ENABLED)
+    prepare(cluster, "waiting", "dlq.away", [1, 3])
+    assert cluster.produce("waiting", [b"kept"]) == 0
+    session(cluster, "waiting")
+    cluster[2].stop()
+    session(cluster, "waiting", REJECT)
+    cluster.move_leader("waiting", 3)
+    cluster[2].start()
+    cluster.wait_for_leader("dlq.away", 2)
+    assert session(cluster, "waiting", until=lambda _: cluster.high_watermark("dlq.away")) == []
+    assert [(it["message"], it["value"]) for it in letters(cluster, "dlq.away", 1)] == [(REJECTED, b"kept")]
