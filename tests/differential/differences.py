@@ -52,7 +52,7 @@ KNOWN = [
     *(Known(key, r"ErrorCode: 3, 0", UNHEARD, ends=True) for key in (83, 84, 85, 86, 87)),
     Known(90, r"TopicId: '00000000", UNHEARD),
     Known(32, r"ErrorCode: 3, 0", MADE_LATER, after=METADATA),
-    Known(0, r"ErrorCode: (3, \d+|\d+, 3)$", MADE_LATER, after=METADATA, ends=True),
+    *(Known(key, r"ErrorCode: (3, \d+|\d+, 3)$", MADE_LATER, after=METADATA, ends=True) for key in (0, 1, 2)),
     Known(35, r"Topics\[\] 1, 0: without \[{'Name': 'd\d", MADE_LATER, after=METADATA),
     Known(76, r"Assignment.TopicPartitions\[\].Partitions\[\](: \d, \d| 1, 2| 2, 1)", "which of its partitions a member gives up, and who has one more, is chance (a hash table's order)", "'r", ends=True),
     Known(79, r"ErrorCode: 121, 0", DELETED, "'r", ends=True, after=DELETE_RECORDS),

@@ -76,7 +76,7 @@ pub fn fill(node: &Node, mount: &'static str, free_bytes: usize) -> Full {
 }
 
 /// Whether the mount was filled, and has not got room again.
-fn is_limited(machine: Machine, mount: &str) -> bool {
+pub fn is_limited(machine: Machine, mount: &str) -> bool {
     machine.with_disk(|| fs::free_and_total_bytes(Path::new(mount))).is_ok_and(|(free, total)| free < total)
 }
 

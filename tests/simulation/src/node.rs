@@ -2,7 +2,7 @@
 
 use crate::losses::Losses;
 use crate::replica_log::{LOG_DIRS, METADATA_DIR};
-use crate::tiered;
+use crate::{disks, tiered};
 use corelog::base::local::{Event, oneshot};
 use corelog::base::{BrokerId, Uuid};
 use corelog::bucket_restore::{self, BucketArguments};
@@ -59,6 +59,8 @@ struct Process {
     session: Cell<Option<node::Session>>,
     /// Why it exited, if that is allowed and it has to be started again.
     allowed_exit: Cell<Option<&'static str>>,
+    /// A log directory was too full to be opened, and is offline until the next start.
+    has_unopened_dir: Cell<bool>,
     /// It was sent a signal, or asked to restart in place.
     asked_to_stop: Cell<bool>,
     /// It may refuse to follow controllers that have lost metadata, or its disk fails.
@@ -131,6 +133,8 @@ impl Node {
         process.handle.take();
         process.allowed_exit.take();
         process.asked_to_stop.set(false);
+        process.has_unopened_dir.set(false);
+        let mounts = self.log_dirs();
         if !machine.has_power() {
             self.forget_incarnations();
         }
@@ -139,6 +143,8 @@ impl Node {
             let running = broker::start(config, session);
             if let Ok(node::Running { handle, .. }) = &running {
                 process.attach(handle);
+                let has_full_disk = mounts.iter().any(|mount| disks::is_limited(machine, mount));
+                process.has_unopened_dir.set(has_full_disk && !handle.shared().log_dirs.are_all_online());
             }
             sim::cores_ended().await;
             match running.and_then(node::Running::wait) {
@@ -177,6 +183,10 @@ impl Node {
 
     pub fn allowed_exit(&self) -> Option<&'static str> {
         self.process.allowed_exit.get()
+    }
+
+    pub fn has_unopened_dir(&self) -> bool {
+        self.process.has_unopened_dir.get()
     }
 
     /// Whether the power was ever cut, or the disk replaced.

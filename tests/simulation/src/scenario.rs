@@ -132,6 +132,11 @@ async fn check_preservation(cluster: Rc<Cluster>) {
 async fn supervise(cluster: Rc<Cluster>) {
     loop {
         cluster.restart_exited_nodes();
+        for node in cluster.brokers().iter().filter(|node| node.has_unopened_dir() && node.is_ready()) {
+            coverage::count("restarts for a log directory that was too full to open");
+            outage::stop(node, None).await;
+            cluster.start_again(node);
+        }
         runtime::sleep(Duration::from_secs(1)).await;
     }
 }
