@@ -84,7 +84,7 @@ impl KeyDef {
     }
 }
 
-/// Keys that Apache Kafka has for itself and its tests (`ConfigDef.defineInternal`): it shows them to nobody and lets none
+/// Keys that Apache Kafka has for itself and its tests (`ConfigDef.defineInternal`): it shows them to nobody and lets few
 /// change while a broker runs. They have no effect here.
 const KAFKAS_OWN: &[&str] = &[
     "controller.performance.always.log.threshold.ms",

@@ -128,7 +128,8 @@ pub fn is_dynamic(name: &str) -> bool {
 
 /// True for a key that the properties file knows and that cannot change while the broker runs.
 pub(super) fn not_dynamic(name: &str) -> bool {
-    (Table::broker().get(name).is_some() && !is_dynamic(name)) || is_kafkas_own(name)
+    let is_static_internal = is_kafkas_own(name) && !name.ends_with(".assignor.offload.enable");
+    (Table::broker().get(name).is_some() && !is_dynamic(name)) || is_static_internal
 }
 
 /// True for a key of a key store or trust store, which may change only with a listener's prefix.
