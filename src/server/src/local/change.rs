@@ -3,8 +3,8 @@
 //! Kafka can pass a user's name only to the controller. So this node checks the user's ACLs as the other broker would,
 //! sends the request with its own credentials, and writes the audit log's lines in the user's name.
 
+use super::client::newest_version;
 use super::{Client, ClientError};
-use crate::api::table;
 use corelog_base::{BrokerId, ErrorCode, Uuid};
 use corelog_cluster::peer::PeerError;
 use corelog_metadata::MetadataImage;
@@ -76,7 +76,7 @@ impl Client<'_> {
         {
             return Err(ChangeError::Denied(*operation, *resource, name.to_string()));
         }
-        let newest = table::find(R::API as i16).map_or(0, |api| *api.versions.end());
+        let newest = newest_version::<R>();
         let mut context = self.context(R::API, newest);
         if broker == context.shard.shared.identity.node_id {
             return self.send(request).await.map_err(ChangeError::Local);

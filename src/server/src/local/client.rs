@@ -157,9 +157,14 @@ impl<'a> Client<'a> {
     }
 }
 
-/// The request in the newest version that this node serves, and that version.
+/// The newest that this node serves and that `R` can encode. Later ones may exist only in `messages::extended`.
+pub(super) fn newest_version<R: Request>() -> i16 {
+    api::table::find(R::API as i16).map_or(0, |api| *api.versions.end()).min(*R::VERSIONS.end())
+}
+
+/// The request in its [`newest_version`], and that version.
 pub(super) fn frame<R: Request>(request: &R, client_id: &'static str) -> Result<(Bytes, i16), EncodeError> {
-    let version = api::table::find(R::API as i16).map_or(0, |api| *api.versions.end());
+    let version = newest_version::<R>();
     let header = RequestHeader {
         request_api_key: R::API as i16,
         request_api_version: version,
