@@ -105,8 +105,14 @@ def test_groups_of_the_newer_protocols(page, console, node, kind, key, version):
     topology = {"Subtopologies": [{"SubtopologyId": "0", "SourceTopics": ["orders"]}]}
     join = dict(GroupId=kind, MemberId="member-1", RebalanceTimeoutMs=60000, SubscribedTopicNames=["orders"], TopicPartitions=[],
                 Topology=topology, ProcessId="p", ActiveTasks=[], StandbyTasks=[], WarmupTasks=[])
-    assert ask(node, key, version, **join)["ErrorCode"] == 0
+    assert (joined := ask(node, key, version, **join))["ErrorCode"] == 0
     page.open(console.url("group", name=kind)).sees(f"Type\n{kind}", "member-1")
+
+    def assigned():
+        joined.update(ask(node, key, version, GroupId=kind, MemberId="member-1", MemberEpoch=joined["MemberEpoch"]))
+        return console("group", name=kind)["offsets"]
+
+    assert [(it["topic"], it["offset"], it["lag"]) for it in eventually(assigned, "an assignment")] == [("orders", None, None)]
 
 
 def test_following_a_partition_shows_new_records(page, console, node):

@@ -2,7 +2,7 @@
 
 import { get } from './api.js';
 import { configs } from './configs.js';
-import { badge, button, h, link, parameters, patch, refresh, tabs, tiles } from './dom.js';
+import { badge, button, h, link, notice, parameters, patch, refresh, tabs, tiles } from './dom.js';
 import { big, count, visible } from './format.js';
 import { deleteGroup, resetOffsets } from './group_changes.js';
 import { Table } from './table.js';
@@ -18,7 +18,18 @@ const topicLinks = (names) => [
   names.length > TOPICS_NAMED_MAX && ` and ${names.length - TOPICS_NAMED_MAX} more`,
 ];
 
-/** With a `topic`, those that have offsets in it. */
+const unknownLag = (least) => [h('span.warn', 'Unknown'), least > 0 && h('small', `at least ${count(least)}`)];
+const totalLag = (lag, group) => (typeof lag === 'bigint' ? count(lag) : unknownLag(group.lag_min));
+
+function partitionLag(lag) {
+  if (typeof lag !== 'bigint') return unknownLag();
+  return lag < 0 ? [h('span.warn', count(lag)), h('small', 'committed after the end')] : count(lag);
+}
+
+/** An unknown lag sorts as the largest where records may be waiting, so that it is not on the last page. */
+const sortableLag = (lag, mayHaveRecords) => big(lag) ?? (mayHaveRecords ? Infinity : null);
+
+/** With a `topic`, those that have offsets or assigned partitions in it. */
 function groupList(topic, empty) {
   const table = new Table({ name: 'groups', sort: '-lag', empty, search: (row) => row.name, onsearch: refresh, columns: [
     ['name', 'Group', 'text', (name) => link(label(name), 'group', { name })],
@@ -26,12 +37,12 @@ function groupList(topic, empty) {
     ['type', 'Type', 'wide'],
     !topic && ['topics', 'Topics', 'text.wide', topicLinks],
     ['coordinator', 'Coordinator', 'number.wide'],
-    ['lag', topic ? 'Lag in this topic' : 'Lag', 'number', count],
+    ['lag', topic ? 'Lag in this topic' : 'Lag', 'number', totalLag],
   ].filter(Boolean) });
   return {
     body: table.node,
     load: () => get('groups', { q: parameters().q, topic }),
-    show: (data) => table.show(data.groups.map((group) => ({ ...group, lag: big(group.lag) }))),
+    show: (data) => table.show(data.groups.map((group) => ({ ...group, lag: sortableLag(group.lag, group.topics.length > 0) }))),
   };
 }
 
@@ -42,7 +53,7 @@ export const groups = () => ({
 });
 
 export const topicGroups = (user, { name = '' }) =>
-  ({ title: name, heading: topicHeading(user, name, 'topic-groups'), ...groupList(name, 'No group has committed offsets in this topic.') });
+  ({ title: name, heading: topicHeading(user, name, 'topic-groups'), ...groupList(name, 'No group has offsets or assigned partitions in this topic.') });
 
 const heading = (user, name, page) => [
   h('div.bar', h('h1', label(name)),
@@ -52,13 +63,14 @@ const heading = (user, name, page) => [
 
 export function group(user, { name = '' }) {
   const top = h('div');
-  const offsets = new Table({ name: 'offsets', sort: '-lag', empty: 'No committed offsets to show.', columns: [
+  const offsets = new Table({ name: 'offsets', sort: '-lag', empty: 'No committed offsets or assigned partitions to show.', columns: [
     ['topic', 'Topic', 'text', topicLink],
     ['partition', 'Partition', 'number'],
     ['owner', 'Consumer', 'text.wide'],
-    ['offset', 'Committed offset', 'number.wide', (offset, { topic, partition }) => link(`${offset}`, 'records', { name: topic, partition, offset })],
+    ['offset', 'Committed offset', 'number.wide', (offset, { topic, partition }) =>
+      (offset == null ? '–' : link(`${offset}`, 'records', { name: topic, partition, offset }))],
     ['end', 'End offset', 'number.wide'],
-    ['lag', 'Lag', 'number', count],
+    ['lag', 'Lag', 'number', partitionLag],
   ] });
   const members = new Table({ name: 'members', empty: 'No members to show.', columns: [
     ['client', 'Client id', 'text', visible],
@@ -73,12 +85,14 @@ export function group(user, { name = '' }) {
     load: () => get('group', { name }),
     show(data) {
       const { state, lag, type, coordinator } = data.group;
-      patch(top, tiles(['State', state, tone(state)], ['Lag', count(lag)], ['Members', count(data.members?.length)], ['Type', type],
-        ['Coordinator', `Broker ${coordinator}`]));
-      const owners = new Map(data.members?.flatMap(({ client, host, assignment }) =>
-        assignment.flatMap(([topic, partitions]) => partitions.map((index) => [`${topic}-${index}`, `${visible(client)} on ${host}`]))));
+      const uncommitted = data.offsets.filter((row) => row.offset == null && row.end !== '0').length;
+      patch(top, tiles(['State', state, tone(state)], ['Lag', totalLag(big(lag), data.group)], ['Members', count(data.members?.length)], ['Type', type],
+        ['Coordinator', `Broker ${coordinator}`]),
+      uncommitted > 0 && notice(`Records may be waiting in ${count(uncommitted)} of ${count(data.offsets.length)} partitions, where no offset is committed.`));
+      const owners = new Map(data.members?.flatMap(({ client, host, assignment, partitions: inputs }) =>
+        (inputs ?? assignment).flatMap(([topic, partitions]) => partitions.map((index) => [`${topic}-${index}`, `${visible(client)} on ${host}`]))));
       offsets.show(data.offsets.map((row) =>
-        ({ ...row, offset: big(row.offset), end: big(row.end), lag: big(row.lag), owner: owners.get(`${row.topic}-${row.partition}`) })));
+        ({ ...row, offset: big(row.offset), end: big(row.end), lag: sortableLag(row.lag, row.end !== '0'), owner: owners.get(`${row.topic}-${row.partition}`) })));
       members.show(data.members ?? []);
     },
   };

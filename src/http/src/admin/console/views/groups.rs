@@ -2,7 +2,9 @@
 
 use super::changes::outcome;
 use super::form::Form;
-use super::{Caller, Error, Result, exact, members};
+use super::lag::{Progress, Total};
+use super::members::{self, Member};
+use super::{Caller, Error, Result, exact};
 use crate::admin::console::partitions::{Detail, Survey, leader_of};
 use corelog_base::local::join_all;
 use corelog_base::topic::GROUP_METADATA_TOPIC;
@@ -17,8 +19,9 @@ use corelog_protocol::messages::{
 };
 use corelog_ring::runtime;
 use corelog_security::acl::{Operation, ResourceType};
+use http::StatusCode;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 /// Groups in one list. The filter finds the others.
@@ -30,15 +33,15 @@ pub(super) struct Group {
     pub listed: ListedGroup,
     pub coordinator: BrokerId,
     /// `None` if they could not be read.
-    pub offsets: Option<Vec<Committed>>,
+    pub offsets: Option<Vec<Position>>,
+    /// Whether `offsets` includes the assigned partitions without a commit.
+    has_assignments: bool,
 }
 
-pub(super) struct Committed {
+pub(super) struct Position {
     pub topic: Arc<TopicImage>,
     pub partition: i32,
-    pub offset: i64,
-    /// A share group's coordinator knows its lag, which excludes what was acknowledged out of order.
-    share_lag: Option<i64>,
+    pub progress: Progress,
 }
 
 impl Group {
@@ -52,16 +55,25 @@ impl Group {
     pub fn is_share_group(&self) -> bool {
         self.listed.group_type.eq_ignore_ascii_case("share")
     }
-}
 
-impl Committed {
-    fn lag(&self, survey: &Survey) -> Option<i64> {
-        self.share_lag
-            .or_else(|| Some(survey.get(self.topic.id, self.partition).end?.saturating_sub(self.offset).max(0)))
+    /// A consumer that fails before its first commit has partitions, but no offsets in them.
+    fn add_assignments(&mut self, caller: &Caller<'_>, members: &[Member], only_topic: Option<Uuid>) {
+        let Some(offsets) = &mut self.offsets else { return };
+        let mut listed: HashSet<_> = offsets.iter().map(|it| (it.topic.id, it.partition)).collect();
+        for (name, partitions) in members.iter().flat_map(|member| &member.partitions) {
+            let topic = caller.image.topic_by_name(name).filter(|it| only_topic.is_none_or(|id| id == it.id));
+            let Some(topic) = topic else { continue };
+            for &partition in partitions {
+                if topic.partitions.contains_key(&partition) && listed.insert((topic.id, partition)) {
+                    offsets.push(Position { topic: topic.clone(), partition, progress: Progress::Unknown });
+                }
+            }
+        }
+        self.has_assignments = true;
     }
 }
 
-/// The groups whose id contains `filter`. With a `topic`, those that have offsets in it, and their lag there.
+/// The groups whose id contains `filter`. With a `topic`, those with offsets or assignments in it, and their lag there.
 pub(super) async fn list(caller: &Caller<'_>, filter: String, topic: Option<String>) -> Result<Value> {
     let topic = topic.map(|name| caller.topic(ApiKey::OffsetFetch, Operation::Describe, &name)).transpose()?;
     let (topic, groups_max) = topic.map_or((None, GROUPS_MAX), |topic| (Some(topic.id), TOPIC_GROUPS_MAX));
@@ -89,8 +101,9 @@ pub(super) async fn list(caller: &Caller<'_>, filter: String, topic: Option<Stri
             "{verb} the first {groups_max} of {total} groups by name. Use the filter to find the others."
         ));
     }
-    let reads =
-        groups.chunk_by_mut(|a, b| a.coordinator == b.coordinator).map(|it| Box::pin(read_offsets(caller, it, topic)));
+    let reads = groups
+        .chunk_by_mut(|a, b| a.coordinator == b.coordinator)
+        .map(|it| Box::pin(read_positions(caller, it, topic)));
     warnings.extend(join_all(reads.collect()).await.into_iter().filter_map(|read| Some(read.err()?.message)));
     groups.retain(|group| topic.is_none() || group.offsets.as_ref().is_some_and(|offsets| !offsets.is_empty()));
     let (topics, groups) = caller.console.compute(move || (topics_of(&groups), groups)).await;
@@ -105,17 +118,22 @@ pub(super) async fn list(caller: &Caller<'_>, filter: String, topic: Option<Stri
 pub(super) async fn describe(caller: &Caller<'_>, id: &str) -> Result<Value> {
     let mut group = Group::find(caller, id).await?;
     read_offsets(caller, std::slice::from_mut(&mut group), None).await?;
-    let mut survey = Survey::take(caller, topics_of(std::slice::from_ref(&group)), Detail::EndOffsets).await;
     let members = members::describe(caller, group.coordinator, &group.listed).await;
+    if let Ok(members) = &members {
+        group.add_assignments(caller, members, None);
+    }
+    let mut survey = Survey::take(caller, topics_of(std::slice::from_ref(&group)), Detail::EndOffsets).await;
     let members = members.map_err(|error| survey.warnings.insert(error.message)).ok();
     let render = move || {
-        let offsets = group.offsets.iter().flatten().map(|committed| {
+        let members = members.map(|all| Value::from_iter(all.iter().map(Member::view)));
+        let offsets = group.offsets.iter().flatten().map(|Position { topic, partition, progress }| {
+            let end = survey.get(topic.id, *partition).end;
             json!({
-                "topic": *committed.topic.name,
-                "partition": committed.partition,
-                "offset": committed.offset.to_string(),
-                "end": exact(survey.get(committed.topic.id, committed.partition).end),
-                "lag": exact(committed.lag(&survey)),
+                "topic": *topic.name,
+                "partition": partition,
+                "offset": exact(progress.offset()),
+                "end": exact(end),
+                "lag": exact(progress.lag(end)),
             })
         });
         let (offsets, group) = (Value::from_iter(offsets), summary(&group, &survey));
@@ -156,7 +174,30 @@ async fn groups_of(caller: &Caller<'_>, coordinator: BrokerId) -> Result<Vec<Gro
     }
     let response = caller.read(coordinator, &ListGroupsRequest::default()).await?;
     Error::check(&format!("list the groups of broker {}", coordinator.0), response.error_code, None)?;
-    Ok(response.groups.into_iter().map(|listed| Group { listed, coordinator, offsets: None }).collect())
+    Ok(response
+        .groups
+        .into_iter()
+        .map(|listed| Group { listed, coordinator, offsets: None, has_assignments: false })
+        .collect())
+}
+
+/// The offsets and the assignments of the groups of one coordinator.
+async fn read_positions(caller: &Caller<'_>, groups: &mut [Group], only_topic: Option<Uuid>) -> Result<()> {
+    let result = read_offsets(caller, groups, only_topic).await;
+    for group in groups.iter_mut().filter(|group| group.offsets.is_some()) {
+        if group.listed.group_state == "Empty" {
+            group.has_assignments = true;
+            continue;
+        }
+        match members::describe(caller, group.coordinator, &group.listed).await {
+            Ok(members) => group.add_assignments(caller, &members, only_topic),
+            Err(error) if error.status == StatusCode::SERVICE_UNAVAILABLE => return Err(error),
+            // Its lag is shown as unknown, and its own page says why.
+            Err(_) => {}
+        }
+        runtime::yield_now().await;
+    }
+    result
 }
 
 /// One group at a time, so that the coordinator serves its clients in between. Gives up if it does not respond.
@@ -175,13 +216,16 @@ pub(super) async fn read_offsets(caller: &Caller<'_>, groups: &mut [Group], only
 }
 
 /// The group's error code, and its offsets in the topics that the user may describe.
-async fn offsets_of(caller: &Caller<'_>, group: &Group) -> Result<(i16, Vec<Committed>)> {
+async fn offsets_of(caller: &Caller<'_>, group: &Group) -> Result<(i16, Vec<Position>)> {
     let (group_id, mut offsets) = (group.listed.group_id.clone(), Vec::new());
-    let mut add = |id: &Uuid, name: &str, partitions: &mut dyn Iterator<Item = (i32, i64, Option<i64>)>| {
+    let mut add = |id: &Uuid, name: &str, partitions: &mut dyn Iterator<Item = (i32, i16, Progress)>| {
         let topic = caller.image.topic_by_id(id).or_else(|| caller.image.topic_by_name(name));
         let Some(topic) = topic.filter(|topic| caller.permissions.describe_topic(&topic.name)) else { return };
-        for (partition, offset, share_lag) in partitions.filter(|(_, offset, _)| *offset >= 0) {
-            offsets.push(Committed { topic: topic.clone(), partition, offset, share_lag });
+        for (partition, error_code, progress) in partitions {
+            let progress = if error_code == 0 { progress } else { Progress::Unknown };
+            if progress.offset().is_none_or(|offset| offset >= 0) {
+                offsets.push(Position { topic: topic.clone(), partition, progress });
+            }
         }
     };
     if group.is_share_group() {
@@ -190,9 +234,11 @@ async fn offsets_of(caller: &Caller<'_>, group: &Group) -> Result<(i16, Vec<Comm
         };
         let found = caller.read(group.coordinator, &request).await?.groups.pop().unwrap_or_default();
         for topic in &found.topics {
-            let known = topic.partitions.iter().filter(|it| it.error_code == 0);
-            let mut known = known.map(|it| (it.partition_index, it.start_offset, (it.lag >= 0).then_some(it.lag)));
-            add(&topic.topic_id, &topic.topic_name, &mut known);
+            let mut partitions = topic.partitions.iter().map(|it| {
+                let progress = Progress::Shared { start: it.start_offset, lag: (it.lag >= 0).then_some(it.lag) };
+                (it.partition_index, it.error_code, progress)
+            });
+            add(&topic.topic_id, &topic.topic_name, &mut partitions);
         }
         return Ok((found.error_code, offsets));
     }
@@ -203,7 +249,10 @@ async fn offsets_of(caller: &Caller<'_>, group: &Group) -> Result<(i16, Vec<Comm
         add(
             &topic.topic_id,
             &topic.name,
-            &mut topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset, None)),
+            &mut topic
+                .partitions
+                .iter()
+                .map(|it| (it.partition_index, it.error_code, Progress::Committed(it.committed_offset))),
         );
     }
     Ok((found.error_code, offsets))
@@ -215,15 +264,18 @@ fn topics_of(groups: &[Group]) -> Vec<Arc<TopicImage>> {
 }
 
 fn summary(group: &Group, survey: &Survey) -> Value {
+    let positions = group.offsets.as_deref().unwrap_or_default();
+    let total = Total::of(positions.iter().map(|it| (it.progress, survey.get(it.topic.id, it.partition).end)));
     // A sum without some of the partitions would look like progress.
-    let offsets = group.offsets.as_ref().filter(|offsets| !offsets.is_empty());
-    let lag: Option<i128> = offsets.and_then(|all| all.iter().map(|it| it.lag(survey).map(i128::from)).sum());
+    let is_known = group.has_assignments && !positions.is_empty() && total.unknown_partitions == 0;
     json!({
         "name": *group.listed.group_id,
         "type": group.listed.group_type.to_lowercase(),
         "state": *group.listed.group_state,
         "coordinator": group.coordinator.0,
         "topics": BTreeSet::from_iter(group.offsets.iter().flatten().map(|it| &*it.topic.name)),
-        "lag": exact(lag),
+        "lag": exact(is_known.then_some(total.known)),
+        "lag_min": total.known.to_string(),
+        "unknown_partitions": total.unknown_partitions,
     })
 }

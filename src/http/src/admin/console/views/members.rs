@@ -4,17 +4,43 @@ use super::{Caller, Error, Result};
 use bytes::Bytes;
 use corelog_base::{BrokerId, ErrorCode};
 use corelog_protocol::messages::list_groups_response::ListedGroup;
+use corelog_protocol::messages::streams_group_describe_response::TaskIds;
 use corelog_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, ShareGroupDescribeRequest,
     StreamsGroupDescribeRequest,
 };
 use corelog_protocol::{Str, decode_request};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 const ACTION: &str = "describe the group's members";
 
+pub(super) struct Member {
+    id: Str,
+    client: Str,
+    host: Str,
+    /// By topic.
+    pub partitions: Assignment,
+    /// By subtopology, in a streams group.
+    tasks: Option<Assignment>,
+}
+
+type Assignment = Vec<(String, Vec<i32>)>;
+
+impl Member {
+    pub fn view(&self) -> Value {
+        json!({
+            "id": *self.id,
+            "client": *self.client,
+            "host": self.host.trim_start_matches('/'),
+            "assignment": self.tasks.as_ref().unwrap_or(&self.partitions),
+            "partitions": self.tasks.as_ref().map(|_| &self.partitions),
+        })
+    }
+}
+
 /// The user may describe the group.
-pub(super) async fn describe(caller: &Caller<'_>, coordinator: BrokerId, listed: &ListedGroup) -> Result<Value> {
+pub(super) async fn describe(caller: &Caller<'_>, coordinator: BrokerId, listed: &ListedGroup) -> Result<Vec<Member>> {
     let group_ids = vec![listed.group_id.clone()];
     // The four responses have fields of the same names, but no common type.
     macro_rules! ask {
@@ -25,13 +51,14 @@ pub(super) async fn describe(caller: &Caller<'_>, coordinator: BrokerId, listed:
         }};
     }
     macro_rules! members {
-        ($group:ident, |$member:ident| $assignment:expr) => {
-            Ok(Value::from_iter($group.members.iter().map(|$member| json!({
-                "id": *$member.member_id,
-                "client": *$member.client_id,
-                "host": $member.client_host.trim_start_matches('/'),
-                "assignment": Vec::from_iter($assignment),
-            }))))
+        ($group:ident, |$member:ident| $partitions:expr, $tasks:expr) => {
+            Ok(Vec::from_iter($group.members.iter().map(|$member| Member {
+                id: $member.member_id.clone(),
+                client: $member.client_id.clone(),
+                host: $member.client_host.clone(),
+                partitions: Vec::from_iter($partitions),
+                tasks: $tasks,
+            })))
         };
     }
     match listed.group_type.to_lowercase().as_str() {
@@ -39,26 +66,45 @@ pub(super) async fn describe(caller: &Caller<'_>, coordinator: BrokerId, listed:
             let group = ask!(ConsumerGroupDescribeRequest { group_ids, ..Default::default() });
             let assignments = group.members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
             require_topics(caller, assignments.flat_map(|it| &it.topic_partitions).map(|it| &it.topic_name))?;
-            members!(group, |it| it.assignment.topic_partitions.iter().map(|it| (&*it.topic_name, &it.partitions)))
+            members!(
+                group,
+                |it| it.assignment.topic_partitions.iter().map(|it| (it.topic_name.to_string(), it.partitions.clone())),
+                None
+            )
         }
         "share" => {
             let group = ask!(ShareGroupDescribeRequest { group_ids, ..Default::default() });
             let assigned = group.members.iter().flat_map(|it| &it.assignment.topic_partitions);
             require_topics(caller, assigned.map(|it| &it.topic_name))?;
-            members!(group, |it| it.assignment.topic_partitions.iter().map(|it| (&*it.topic_name, &it.partitions)))
+            members!(
+                group,
+                |it| it.assignment.topic_partitions.iter().map(|it| (it.topic_name.to_string(), it.partitions.clone())),
+                None
+            )
         }
         "streams" => {
             let group = ask!(StreamsGroupDescribeRequest { group_ids, ..Default::default() });
+            let mut sources = BTreeMap::new();
             for part in group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten()) {
                 let internal = part.state_changelog_topics.iter().chain(&part.repartition_source_topics);
                 require_topics(caller, internal.map(|it| &it.name).chain(&part.source_topics))?;
+                let topics = part.repartition_source_topics.iter().map(|it| &it.name).chain(&part.source_topics);
+                sources.insert(part.subtopology_id.as_str(), Vec::from_iter(topics));
             }
-            let name = |id: &str| format!("subtopology {id}");
-            members!(group, |it| it.assignment.active_tasks.iter().map(|it| (name(&it.subtopology_id), &it.partitions)))
+            let task = |it: &TaskIds| (format!("subtopology {}", it.subtopology_id), it.partitions.clone());
+            let inputs = |it: &TaskIds| {
+                let topics = sources.get(it.subtopology_id.as_str()).into_iter().flatten();
+                Vec::from_iter(topics.map(|topic| (topic.to_string(), it.partitions.clone())))
+            };
+            members!(
+                group,
+                |it| it.assignment.active_tasks.iter().flat_map(inputs),
+                Some(it.assignment.active_tasks.iter().map(task).collect())
+            )
         }
         _ => {
             let group = ask!(DescribeGroupsRequest { groups: group_ids, ..Default::default() });
-            members!(group, |it| classic_assignment(caller, &group.protocol_type, &it.member_assignment))
+            members!(group, |it| classic_assignment(caller, &group.protocol_type, &it.member_assignment), None)
         }
     }
 }
@@ -71,7 +117,7 @@ fn require_topics<'a>(caller: &Caller<'_>, mut topics: impl Iterator<Item = &'a 
     Error::check(ACTION, ErrorCode::TopicAuthorizationFailed.code(), None)
 }
 
-fn classic_assignment(caller: &Caller<'_>, protocol_type: &str, bytes: &Bytes) -> Vec<(String, Vec<i32>)> {
+fn classic_assignment(caller: &Caller<'_>, protocol_type: &str, bytes: &Bytes) -> Assignment {
     const VERSION_BYTES: usize = 2;
     if protocol_type != "consumer" || bytes.len() < VERSION_BYTES {
         return Vec::new();

@@ -6,6 +6,7 @@ mod configs;
 mod disks;
 mod form;
 mod groups;
+mod lag;
 mod members;
 mod mqtt;
 mod offset_reset;

@@ -61,8 +61,9 @@ impl Target {
 pub(super) async fn preview(caller: &Caller<'_>, head: &Head) -> Result<Value> {
     let (target, mut group) = (Target::of(head)?, Group::find(caller, &head.required::<String>("name")?).await?);
     read_offsets(caller, std::slice::from_mut(&mut group), None).await?;
-    let committed = || group.offsets.iter().flatten();
-    let current = BTreeMap::from_iter(committed().map(|it| ((it.topic.id, it.partition), it.offset)));
+    let committed = || group.offsets.iter().flatten().filter(|it| it.progress.offset().is_some());
+    let current =
+        BTreeMap::from_iter(committed().filter_map(|it| Some(((it.topic.id, it.partition), it.progress.offset()?))));
     let mut scope = BTreeMap::<Arc<str>, (Arc<TopicImage>, Vec<i32>)>::new();
     match (head.optional::<String>("topic")?, head.optional("partition")?) {
         (None, Some(_)) => return Err(Error::invalid("A partition belongs to a topic. Name the topic too.")),
