@@ -14,7 +14,7 @@ FLAGS = [
     "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]
-KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27, "Home": 36, "ArrowLeft": 37, "ArrowDown": 40, "/": 191}
+KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "Home": 36, "ArrowLeft": 37, "ArrowDown": 40, "/": 191}
 DEADLINE = 90
 
 
@@ -84,7 +84,7 @@ class Browser:
     def press(self, *keys):
         for key in keys:
             event = {"key": key, "windowsVirtualKeyCode": KEY_CODES[key]}
-            self.call("Input.dispatchKeyEvent", type="keyDown", text={"Enter": "\r", "/": "/"}.get(key, ""), **event)
+            self.call("Input.dispatchKeyEvent", type="keyDown", text={"Enter": "\r", "/": "/", " ": " "}.get(key, ""), **event)
             self.call("Input.dispatchKeyEvent", type="keyUp", **event)
         return self
 
@@ -113,6 +113,14 @@ class Browser:
             self.press("Home")
             self.press(*["ArrowDown"] * self.evaluate("[...document.activeElement.options].map(it => it.text)").index(text))
         return self
+
+    def download(self, label, path):
+        """Activates `label`, and returns the text of the file that the page saves under the name of `path`."""
+        path.unlink(missing_ok=True)
+        self.call("Page.setDownloadBehavior", behavior="allow", downloadPath=str(path.parent))
+        self.activate(label)
+        eventually(lambda: path.exists() and path.stat().st_size, f"the download of {path.name}", DEADLINE)
+        return path.read_bytes().decode()
 
     def screenshot(self, path):
         path.write_bytes(base64.b64decode(self.call("Page.captureScreenshot")["data"]))

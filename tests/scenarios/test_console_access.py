@@ -41,7 +41,8 @@ def test_foreign_hosts_origins_and_proxies_are_refused_and_nothing_can_be_change
         assert console.status("topics", headers=[header]) == 403, header
     assert console.status("logout", {}, {"Content-Type": "text/plain"}) == 403
     assert [console.status("logout", "x" * (size - 2)) for size in (64 << 10, (64 << 10) + 1)] == [200, 413]
-    assert "read-only" in console.request("create-topic", {"name": "t"})[1]["error"]
+    for change in "create-topic", "produce", "register-schema":
+        assert "read-only" in console.request(change, {"name": "t"})[1]["error"]
     assert get(plain, "/") == (200, "corelog\n/metrics\n/health\n")
 
 
@@ -151,7 +152,7 @@ def test_a_user_sees_and_changes_what_the_acls_allow(secured):
     assert [(group["name"], group["topics"]) for group in alice("groups")["groups"]] == [("own", ["readable"])]
     assert alice("overview")["topics"] == 2 and "node" not in alice("overview")
     assert [alice.status("records", name=name, partition=0) for name in ("readable", "listed", "absent")] == [200, 403, 403]
-    assert {alice.status(view, name="hidden", type="topic", partition=0, offset=0) for view in ("topic", "group", "record", "configs")} == {403}
+    assert {alice.status(view, name="hidden", type="topic", partition=0, offset=0) for view in ("topic", "group", "record", "whole-record", "configs")} == {403}
     assert [alice.status("create-topic", {"name": "new"}), alice.status("delete-topic", {"name": "readable"})] == [200, 403]
     for event, resource in ("changed", "new"), ("denied", "listed"):
         eventually(lambda: audit_lines(audit_file(secured), event=event, resource=resource, principal="User:alice"), event)
@@ -179,6 +180,7 @@ def test_decoding_shows_no_hidden_schema_takes_no_number_for_one_and_is_bounded(
     assert decoded(bob) == [False] * 3 and bob("subjects")["subjects"] == []
     allow(secured, "bob", READ, TOPIC, "_schemas")
     eventually(lambda: decoded(bob) == [True, False, False], "his ACL")
+    assert "no corelog.registry.listener" in carol.request("register-schema", {"name": "mine-value", "schema": '"long"'})[1]["error"]
     assert len(carol("records", name="nulls", partition=0)["records"]) == 1
 
 

@@ -27,6 +27,7 @@ def cluster(module_clusters):
     for node in cluster.brokers:
         node.clients = f"127.0.0.1:{free_port()}"
         node.configure(listeners=f"PLAINTEXT://{node.address},CLIENTS://{node.clients}")
+    cluster[1].configure(corelog_registry_listener="127.0.0.1:0")
     cluster.start().create_topic("__consumer_offsets", [[2]])
     for resource in (TOPIC, "*"), (GROUP, "*"):
         allow(cluster[1], "bob", DESCRIBE, *resource)
@@ -113,6 +114,20 @@ def test_other_brokers_change_nothing_for_a_user_without_the_permission(cluster,
     assert Console(cluster[1]).log_in(user="carol", secret="carol-secret").status("subject", name="guarded-value") == 403
     audited(cluster, "DeleteGroups", "guarded", "bob", "denied")
     assert len(alice.search("guarded")) == 1 and alice("group", name="guarded")["offsets"][0]["offset"] == "1"
+
+
+def test_a_copy_needs_read_on_its_original_and_a_schema_write_on_its_topic(cluster, alice):
+    for name in "private", "public":
+        cluster.create_topic(name, [[2]], retention_ms=-1)
+    produce(cluster[2], "private", [b"x"])
+    allow(cluster[1], "bob", ALL, TOPIC, "public")
+    bob = Console(cluster[1]).log_in(user="bob", secret="bob-secret")
+    register = lambda subject: bob.status("register-schema", {"name": subject, "type": "AVRO", "schema": '"long"'})
+    wait_for(lambda: register("public-value") == 200, "his ACL and the registry")
+    assert register("private-value") == 403
+    wait_for(lambda: audit_lines(audit_file(cluster[1]), api="RegisterSchema", event="changed", principal="User:bob"), "the audit line")
+    copy = {"name": "public", "original_topic": "private", "original_partition": "0", "original_offset": "0", "value_format": "original"}
+    assert [user.status("produce", copy) for user in (bob, alice)] == [403, 200]
 
 
 def test_acls_users_and_quotas_are_edited(page, cluster, alice):

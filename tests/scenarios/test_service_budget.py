@@ -141,6 +141,23 @@ def test_the_console_holds_unsent_responses_within_its_share(make_broker):
     eventually(lambda: download(0) == 200, "room for the download")
 
 
+def test_the_console_charges_decompression_and_searches_to_its_share(make_broker):
+    node = make_broker(corelog_services_max_bytes=16 * MIB, **ADMIN).start(until="ready")
+    console = Console(node)
+    create_topics(node, "packed")
+    for size in MIB, 20 * MIB:
+        produce(node, "packed", [os.urandom(200_000) + bytes(size)], codec=4)
+    small, large = console("records", name="packed", partition=0)["records"]
+    assert "value" in small and "corelog.services.max.bytes" in large["error"]
+    assert console.status("record", name="packed", partition=0, offset=1) == 503
+    assert (shares(node, "memory_used_bytes")["console"], shares(node, "memory_refusals_total")["console"]) == (0, 2)
+    search = console("search", name="packed", text="a needle")
+    while not search["done"]:
+        search = console("search", name="packed", id=search["id"])
+    assert "corelog.services.max.bytes" in search["warnings"][0]
+    assert 0 < shares(node, "memory_used_bytes")["console"] < MIB
+
+
 @pytest.mark.parametrize("kind, schema, record", [
     ("PROTOBUF", 'syntax = "proto3"; message All { repeated One all = 1; } message One { int32 a = 1; }', lambda n: b"\0" + b"\n\2\b\1" * n),
     ("JSON", "{}", lambda n: b"[" + b'{"a":1},' * n + b"1]"),

@@ -64,7 +64,8 @@ impl Console {
                 "node": self.admin.node.shared().identity.node_id.0,
                 "member": self.admin.node.is_member(),
                 "controller": self.admin.node.is_controller(),
-            "mqtt": self.admin.node.shared().config.mqtt.is_some(),
+                "registry": self.serves_registry,
+                "mqtt": self.admin.node.shared().config.mqtt.is_some(),
                 "changes": self.config.allows_changes,
             })
         });

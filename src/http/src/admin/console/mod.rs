@@ -24,7 +24,7 @@ use bytes::Bytes;
 use caller::Caller;
 use corelog_base::local::Lock;
 use corelog_base::services::ServiceKind;
-use corelog_config::ConsoleConfig;
+use corelog_config::{ConsoleConfig, RegistryConfig};
 use corelog_ring::isolation::Isolation;
 use corelog_ring::runtime;
 use corelog_security::Principal;
@@ -62,6 +62,8 @@ pub(super) struct Console {
     admin: Rc<Admin>,
     config: ConsoleConfig,
     gate: Gate,
+    /// Without a listener, `_schemas` may belong to another registry, whose rules this broker does not know.
+    serves_registry: bool,
     sessions: RefCell<sessions::Sessions>,
     history: RefCell<history::History>,
     /// One login at a time, so that the delay after a failure limits guessing.
@@ -74,7 +76,7 @@ pub(super) struct Console {
     isolation: Isolation,
     search_pace: records::Pace,
     searches: RefCell<records::Searches<records::Search>>,
-    /// Records that are being decoded are charged to the same budget.
+    /// Batches, decoded records and searches are charged to the same budget.
     memory: BodyMemory,
 }
 
@@ -96,11 +98,13 @@ impl Console {
     pub fn start(admin: &Rc<Admin>, address: SocketAddr) -> Rc<Self> {
         let node = &admin.node.shared().config;
         let config = ConsoleConfig::of(&node.settings);
+        let share = &admin.node.share(ServiceKind::Console).memory;
         let console = Rc::new(Self {
             admin: admin.clone(),
             gate: Gate::new(node, &config, address.ip()),
             search_pace: records::Pace::new(config.search_bytes_per_second),
             config,
+            serves_registry: RegistryConfig::of(&node.settings).listener.is_some(),
             sessions: RefCell::default(),
             history: RefCell::default(),
             logging_in: Lock::default(),
@@ -108,8 +112,8 @@ impl Console {
             service: Service::new(&admin.node, caller::LISTENER, caller::CLIENT_ID),
             search_service: Service::new(&admin.node, caller::LISTENER, caller::CLIENT_ID).in_background(),
             isolation: Isolation::new(ServiceKind::Console, &admin.node.shared().service_health),
-            searches: RefCell::default(),
-            memory: BodyMemory(admin.node.share(ServiceKind::Console).memory.clone()),
+            searches: RefCell::new(records::Searches::new(share)),
+            memory: BodyMemory(share.clone()),
         });
         if console.is_enabled() {
             let scheme = if admin.access.uses_tls { "https" } else { "http" };

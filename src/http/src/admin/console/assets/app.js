@@ -11,7 +11,7 @@ import { group, groupConfig, groups, topicGroups } from './groups.js';
 import { mqttClients } from './mqtt.js';
 import { overview } from './overview.js';
 import { records } from './records.js';
-import { schemas, subject } from './schemas.js';
+import { newSchema, schemas, subject } from './schemas.js';
 import { topic, topicConfig, topics } from './topics.js';
 
 /** Each page, with its entry in the navigation. */
@@ -24,6 +24,7 @@ const PAGES = new Map([
   ['records', [records, 'topics']],
   ['schemas', [schemas, 'schemas']],
   ['subject', [subject, 'schemas']],
+  ['new-schema', [newSchema, 'schemas']],
   ['disks', [disks, 'disks']],
   ['quorum', [quorum, 'disks']],
   ['reassignments', [reassignments, 'disks']],

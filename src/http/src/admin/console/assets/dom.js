@@ -58,9 +58,9 @@ export const field = (label, name, attributes) => h('label', label, h('input', {
 
 export const area = (label, name, attributes, text) => h('label', label, h('textarea', { name, rows: 3, spellcheck: 'false', ...attributes }, text));
 
-/** A field of a form. `options` has the texts by value, or is a list of values. */
+/** A field of a form. `options` has the texts by value, or is a list of values or of `[value, text]`. */
 export function choice(label, name, options, attributes) {
-  const entries = Array.isArray(options) ? options.map((value) => [value, value]) : Object.entries(options);
+  const entries = Array.isArray(options) ? options.map((it) => (Array.isArray(it) ? it : [it, it])) : Object.entries(options);
   return h('label', label, h('select', { name, ...attributes }, entries.map(([value, text]) => h('option', { value }, text))));
 }
 
@@ -106,6 +106,12 @@ export function dialog(title, content, action, submit, ...buttons) {
     form(content, action, (fields) => submit(fields).then(close), buttons, button('Cancel', close)));
   document.querySelector('main').append(node);
   node.showModal();
+}
+
+export function saveFile(name, blob) {
+  const url = URL.createObjectURL(blob);
+  h('a', { href: url, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(url), 60_000);
 }
 
 /** For what cannot be undone. */

@@ -49,9 +49,21 @@ export function hexDump(data) {
   return lines.join('\n');
 }
 
+export function isJson(text) {
+  try { JSON.parse(text); } catch { return false; }
+  return true;
+}
+
+/** Resolves the escapes that JSON does not need, in text that begins as JSON. It may be cut off. */
+export function unescapeJson(text) {
+  if (!/^\s*[{["]/.test(text)) return text;
+  return text.replace(/\\ud[89ab]\w\w\\ud[c-f]\w\w|\\u\w{4}|\\./gi,
+    (escape) => (isJson(`"${escape}"`) ? JSON.stringify(JSON.parse(`"${escape}"`)).slice(1, -1) : escape));
+}
+
 /** Null if `text` is not JSON. Works on tokens, because parsing would round large numbers and drop repeated keys. */
 export function indentJson(text) {
-  try { JSON.parse(text); } catch { return null; }
+  if (!isJson(text)) return null;
   const INDENT_MAX = 20;
   let depth = 0;
   const newline = () => `\n${'  '.repeat(Math.min(depth, INDENT_MAX))}`;

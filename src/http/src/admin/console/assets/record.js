@@ -1,38 +1,17 @@
 // One record: its row in a list, and its details.
 
-import { request } from './api.js';
-import { badge, button, fill, h, link, notice, parameters, remember, select } from './dom.js';
+import { get, request } from './api.js';
+import { badge, button, dialog, field, fill, go, h, link, notice, parameters, remember, saveFile, select } from './dom.js';
 import { bytes, hex, hexDump, indentJson, time, visible } from './format.js';
+import { asNumber, asText, decode, decodedPart, fieldText, isPartial } from './parts.js';
+import { sendAgain } from './produce.js';
 
 const FORMATS = { auto: 'Auto', text: 'Text', json: 'JSON', hex: 'Hex', integer: 'Integer', float: 'Float' };
 const OUTCOMES = { aborted: ['Aborted', 'bad'], pending: ['Not committed yet', 'warn'] };
-/** The methods of a DataView for Kafka's serializers of numbers, by size. */
-const NUMBERS = { integer: { 2: 'getInt16', 4: 'getInt32', 8: 'getBigInt64' }, float: { 4: 'getFloat32', 8: 'getFloat64' } };
 /** More would make the browser slow. The download has everything. */
 const SHOWN_BYTES_MAX = 1 << 20;
 const HEX_BYTES_MAX = 64 << 10;
 const LINE_LENGTH_MAX = 512;
-
-const decode = (part) => Uint8Array.from(atob(part.base64), (character) => character.charCodeAt(0));
-
-/** Null for what is shown as hex. `data` is the beginning of `size` bytes, and may end inside a character. */
-function asText(data, size) {
-  const { format = 'auto' } = parameters();
-  const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(data, { stream: data.length < size });
-  return format === 'hex' || (!['text', 'json'].includes(format) && /[\0-\b\x0e-\x1a\ufffd]/.test(text)) ? null : text;
-}
-
-/** Null for what is not shown as a number. A key of 4 or 8 bytes that is not text is one; a value also has to be small. */
-function asNumber(part, isKey) {
-  if (part.size > 8) return null;
-  const [data, { format = 'auto' }] = [decode(part), parameters()];
-  const isLikely = format === 'auto' && part.size >= 4 && asText(data, part.size) == null && (isKey || [0, 255].includes(data[0]));
-  const method = NUMBERS[isLikely ? 'integer' : format]?.[part.size];
-  return method ? String(new DataView(data.buffer)[method](0)) : null;
-}
-
-/** The JSON that the broker has made of it, unless the user wants the bytes. */
-const decodedPart = (part) => ['auto', 'json'].includes(parameters().format ?? 'auto') && part?.decoded;
 
 function line(part) {
   if (!part?.size) return h('i.muted', part ? 'empty' : 'null');
@@ -45,6 +24,8 @@ function cell(part, isKey) {
   const number = part && !decodedPart(part) ? asNumber(part, isKey) : null;
   return number == null ? line(decodedPart(part) || part) : h('span.series1', { title: 'Binary, shown as a number' }, number);
 }
+
+const fieldCell = (part) => (part ? h('span', visible(fieldText(part)), isPartial(part) && '…') : h('span.muted', { title: 'No such field' }, '–'));
 
 function block(loaded, size) {
   const text = asText(loaded, size);
@@ -74,22 +55,19 @@ function section(title, part, address) {
     fill(content, block(new Uint8Array(await blob.slice(0, SHOWN_BYTES_MAX).arrayBuffer()), blob.size));
     content.firstChild.focus();
   });
-  const download = withBlob(false, (blob) => {
-    const href = URL.createObjectURL(blob);
-    h('a', { href, download: `${Object.values(address).join('-')}-${title.toLowerCase()}.bin` }).click();
-    setTimeout(() => URL.revokeObjectURL(href), 60_000);
-  });
+  const download = withBlob(false, (blob) => saveFile(`${Object.values(address).join('-')}-${title.toLowerCase()}.bin`, blob));
   const data = decode(shown);
   const content = h('div', block(data, shown.size), data.length < shown.size && button('Show more', expand));
   const about = h('h3', `${title} `, h('small', bytes(part.size), encoding(part, key)));
   return [h('div.bar', about, button(`Download ${title.toLowerCase()}`, download)), content];
 }
 
-function details(record, address) {
+function details(record, address, canSend) {
   const omitted = record.header_count - record.headers.length;
   const facts = [`Timestamp ${record.timestamp}`, record.producer && ` · producer ${record.producer}`, record.transactional && ' · transactional'];
   return h('div.record',
-    h('div.bar', h('span.muted.grow', facts), link('Link to this record', 'records', { ...address, open: 1, format: parameters().format })),
+    h('div.bar', h('span.muted.grow', facts), link('Link to this record', 'records', { ...address, open: 1, format: parameters().format }),
+      canSend && !record.marker && button('Send again', () => sendAgain(record, address))),
     section('Key', record.key, address),
     section('Value', record.value, address),
     record.header_count > 0 && [
@@ -105,17 +83,31 @@ export function recordRow(record, source, opened) {
   if (record.error) return notice(`Offset ${position}: ${record.error}`, 'bad');
   function ontoggle() {
     opened[node.open ? 'add' : 'delete'](position);
-    if (node.open && node.children.length === 1) node.append(details(record, { name: source.name, partition, offset }));
+    if (node.open && node.children.length === 1) node.append(details(record, { name: source.name, partition, offset }, source.canSend));
   }
   const mark = OUTCOMES[outcome] && [badge(...OUTCOMES[outcome]), ' '];
-  const content = marker ? [h('span'), h('span', badge(marker, 'muted'))] : [cell(key, true), h('span', mark, cell(value, false))];
+  const [first, ...others] = record.fields.length ? record.fields.map(fieldCell) : [cell(value, false)];
+  const content = marker ? [h('span'), h('span', badge(marker, 'muted')), others] : [cell(key, true), h('span', mark, first), others];
   const node = h('details', { ontoggle, open: opened.has(position) }, h('summary.record-row',
     h('span', position), h('span.muted', time(record.timestamp)), content, h('span.muted.number.wide', bytes(value?.size))));
   return node;
 }
 
-export const recordTitles = (first) =>
-  h('div.record-row.muted.wide', [first, 'Local time', 'Key', 'Value'].map((title) => h('span', title)), h('span.number', 'Size'));
+/** Also lays out the rows of `list` for the `columns`, which take the place of the value. */
+export function recordTitles(list, first, columns) {
+  list.style.setProperty('--value-columns', columns.length ? `repeat(${columns.length}, minmax(0, 1.5fr))` : 'minmax(0, 4fr)');
+  const titles = [first, 'Local time', 'Key', ...(columns.length ? columns : ['Value'])];
+  return h('div.record-row.muted.wide', titles.map((title) => h('span', { title }, title)), h('span.number', 'Size'));
+}
+
+export const columnsButton = () => button('Columns', () => {
+  const content = [h('p', 'Fields of the JSON value, with commas between them. Without any, the list shows the whole value.'),
+    field('Fields', 'columns', { value: parameters().columns, placeholder: 'customer.id, total, items[0].sku', autocapitalize: 'none' })];
+  dialog('Fields as columns', content, 'Show', async ({ columns }) => {
+    await get('columns', { columns });
+    go('records', { ...parameters(), columns });
+  });
+});
 
 export const formatSelect = (changed) => select('Format', FORMATS, parameters().format, (format) => {
   remember({ format });

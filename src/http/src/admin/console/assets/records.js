@@ -3,7 +3,8 @@
 import { get } from './api.js';
 import { button, field, fill, go, h, link, parameters, refresh, select, toggle } from './dom.js';
 import { time } from './format.js';
-import { formatSelect, isBeingRead, recordRow, recordTitles } from './record.js';
+import { columnsButton, formatSelect, isBeingRead, recordRow, recordTitles } from './record.js';
+import { saveRecords } from './save.js';
 import { search } from './search.js';
 import { topicHeading } from './topics.js';
 
@@ -38,7 +39,7 @@ export function records(user, { name = '', partition, ...rest }) {
   if (isNewest && partition == null) return search(user, { name, ...rest });
   const newestFirst = isNewest || rest.order === 'newest';
   const opened = new Set(rest.open ? [rest.offset] : []);
-  const seek = (values) => go('records', { ...source, ...values, format: parameters().format });
+  const seek = (values) => go('records', { ...source, ...values, format: parameters().format, columns: rest.columns });
   const turn = (values) => seek({ ...values, order: newestFirst ? 'newest' : null });
   const [list, range] = [h('div.card'), h('span.muted.grow')];
   const older = button('Older', () => turn({ before: page.from }), { id: 'older' });
@@ -46,13 +47,18 @@ export function records(user, { name = '', partition, ...rest }) {
   const form = seekForm(source, position, seek);
   let page;
 
+  function save() {
+    const listed = page.records.map((record) => ({ ...record, partition: Number(source.partition) }));
+    saveRecords(name, { ...page, records: newestFirst ? listed.reverse() : listed });
+  }
+
   function draw() {
     const isEmpty = page.start === page.end;
-    const rows = page.records.map((record) => recordRow(record, source, opened));
+    const rows = page.records.map((record) => recordRow(record, { ...source, canSend: user.changes }, opened));
     let nothing = page.from === page.end ? 'There are no records from this position on.' : 'No records are left at these offsets.';
     if (isEmpty) nothing = 'This partition is empty.';
     list.style.setProperty('--offset-width', `${Math.max(6, page.end.length) + 1}ch`);
-    fill(list, rows.length ? [recordTitles('Offset'), newestFirst ? rows.reverse() : rows] : h('p.empty', nothing));
+    fill(list, rows.length ? [recordTitles(list, 'Offset', page.columns), newestFirst ? rows.reverse() : rows] : h('p.empty', nothing));
     const isGone = rest.open && page.records[0]?.offset !== rest.offset;
     fill(range, !isEmpty && `The partition holds offsets ${page.start} to ${BigInt(page.end) - 1n}. `,
       isGone && h('span.warn', `There is no record at offset ${rest.offset}.`));
@@ -63,8 +69,9 @@ export function records(user, { name = '', partition, ...rest }) {
   return {
     title: `${name}-${source.partition}`,
     heading: [topicHeading(user, name, 'records'), form],
-    body: [h('div.bar', range, isNewest && toggle('Follow', 'follow', refresh), formatSelect(draw), h('span', older, ' ', newer)), list],
-    load: () => get('records', { ...source, ...position }),
+    body: [h('div.bar', range, isNewest && toggle('Follow', 'follow', refresh), formatSelect(draw), columnsButton(), button('Save', save),
+      h('span', older, ' ', newer)), list],
+    load: () => get('records', { ...source, ...position, columns: rest.columns }),
     isStill: () => !parameters().follow || isBeingRead(list),
     show(data) {
       page = data;

@@ -1,8 +1,8 @@
-// The registry's subjects, and one subject's versions with their differences and compatibility.
+// The registry's subjects, one subject's versions with their differences and compatibility, and registering a schema.
 
 import { get, post } from './api.js';
 import { diffLines } from './diff.js';
-import { area, badge, fill, form, go, h, link, notice, parameters, refresh, select, tiles } from './dom.js';
+import { area, badge, button, choice, field, fill, form, go, h, link, notice, parameters, refresh, select, tiles } from './dom.js';
 import { count, indentJson, visible } from './format.js';
 import { Table } from './table.js';
 
@@ -11,6 +11,7 @@ const DIFF_LINES_MAX = 5000;
 /** The registry's form of a problem and its remedy. */
 const CONFLICT = /^\{errorType:'\w+', description:'(.*)', additionalInfo:'(.*)'\}$/s;
 
+const canRegister = (user) => user.changes && user.registry;
 const readableSchema = (text) => indentJson(text) ?? text;
 const textBlock = (text) => h('pre.card', { tabindex: 0 }, visible(text));
 
@@ -26,7 +27,8 @@ export function schemas(user, { id }) {
   ] });
   const title = id ? `Subjects with schema ${id}` : 'Schemas';
   const load = () => get('subjects', { q: parameters().q, id });
-  return { title, heading: h('div.bar', h('h1', title)), body: table.node, load, show: (data) => table.show(data.subjects) };
+  const add = canRegister(user) && button('Register schema', () => go('new-schema'), { class: 'primary' });
+  return { title, heading: h('div.bar', h('h1', title), add), body: table.node, load, show: (data) => table.show(data.subjects) };
 }
 
 function differences(before, after) {
@@ -44,15 +46,40 @@ function verdict(reader, writer, findings) {
   return notice([text, reasons], findings.length ? 'bad' : 'good');
 }
 
-function checkForm(name, text) {
+/** Without a `name` it asks for the subject. Only what has been checked can be registered. */
+function schemaForm(user, { name, type = 'AVRO', text, references = [] }) {
   const result = h('div', { role: 'status' });
-  async function check({ schema }) {
+  let edits = 0;
+  async function check(fields) {
     fill(result);
-    const { is_compatible: isCompatible, messages } = await post('check-schema', { name, schema });
+    const [values, editsBefore] = [{ name, ...fields }, edits];
+    const { is_compatible: isCompatible, messages = [], latest } = await post('check-schema', values);
+    if (edits !== editsBefore) return;
     const reasons = messages.map((message) => h('span.advice', visible(message.replace(CONFLICT, '$1. $2'))));
-    fill(result, isCompatible ? notice('It is compatible.', 'good') : notice(['The registry would refuse it.', reasons], 'bad'));
+    const register = () => post('register-schema', values).then(({ version }) => go('subject', { name: values.name, version }));
+    const accepted = latest ? `It is compatible under the subject's level, ${latest.compatibility}.` : 'It is valid, and would be the first version of this subject.';
+    fill(result, latest && [h('h2', `Changes to version ${latest.version}`), differences(latest.text, values.schema)],
+      isCompatible ? notice(accepted, 'good') : notice(['The registry would refuse it.', reasons], 'bad'),
+      isCompatible && canRegister(user) && form([], 'Register', register));
+    result.scrollIntoView({ block: 'nearest' });
   }
-  return form([area('The next version, with the type and references of the latest. Nothing is registered.', 'schema', { rows: 10, required: true }, text), result], 'Check', check);
+  function oninput() {
+    edits++;
+    fill(result);
+  }
+  const types = choice('Type', 'type', ['AVRO', 'PROTOBUF', 'JSON']);
+  types.lastChild.value = type;
+  const fields = h('div', { oninput },
+    h('div.pair', name == null && field('Subject', 'name', { required: true, placeholder: 'orders-value' }), types),
+    area(name == null ? 'Schema text' : 'The next version', 'schema', { rows: 10, required: true }, text),
+    area('References', 'references', { rows: 1, placeholder: '[{"name": "money.proto", "subject": "money", "version": 1}]' },
+      references.length > 0 && JSON.stringify(references)));
+  return [form(fields, 'Check', check), result];
+}
+
+export function newSchema(user) {
+  const title = 'Register a schema';
+  return { title, heading: h('div.bar', h('h1', title)), body: schemaForm(user, {}), load: async () => ({}), show() {}, isStill: () => true };
 }
 
 export function subject(user, { name = '', version, compare }) {
@@ -77,7 +104,8 @@ export function subject(user, { name = '', version, compare }) {
       json('Metadata', data.metadata), json('Rule set', data.rule_set),
       compared && [h('h2', `Differences from version ${compared.version}`), differences(compared.text, data.text),
         verdict(shown.version, compared.version, compared.backward), verdict(compared.version, shown.version, compared.forward)],
-      h('h2', 'Check a schema'), checkForm(name, readableSchema(data.text)));
+      h('h2', canRegister(user) ? 'Register a new version' : 'Check a schema'),
+      schemaForm(user, { name, type: shown.type, text: readableSchema(data.text), references }));
   }
   const title = visible(name);
   // A refresh would replace what the user is typing.

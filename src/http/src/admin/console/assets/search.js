@@ -3,8 +3,9 @@
 
 import { get } from './api.js';
 import { button, field, fill, go, h, link, notice, parameters, patch, refresh, toggle } from './dom.js';
-import { bytes, count, time } from './format.js';
-import { formatSelect, isBeingRead, recordRow, recordTitles } from './record.js';
+import { bytes, count, time, visible } from './format.js';
+import { columnsButton, formatSelect, isBeingRead, recordRow, recordTitles } from './record.js';
+import { saveRecords } from './save.js';
 import { topicHeading } from './topics.js';
 
 /** `only` is a partition. */
@@ -19,16 +20,18 @@ function searchForm(name, query) {
   const moment = (label, key) => input(label, key, null, { type: 'datetime-local', step: 1, value: query[key] && time(query[key]).slice(0, 19) });
   function onsubmit(event) {
     event.preventDefault();
-    const [values, { format, follow }] = [Object.fromEntries(new FormData(event.target)), parameters()];
+    const [values, { format, follow, columns }] = [Object.fromEntries(new FormData(event.target)), parameters()];
     const ms = (text, extra) => text && new Date(text).getTime() + extra;
-    go('records', { name, ...values, from: ms(values.from, 0), until: ms(values.until, 999), format, follow });
+    go('records', { name, ...values, from: ms(values.from, 0), until: ms(values.until, 999), format, follow, columns });
   }
   const text = { type: 'search', id: 'text', name: 'text', value: query.text, 'aria-label': 'Text', placeholder: 'Text in key, value or headers ( / )' };
   return h('form', { onsubmit, role: 'search' },
-    h('div.bar', h('input', text), h('button.primary', { id: 'search' }, 'Search'), h('span.grow'),
+    h('div.bar', h('input', text), h('button.primary', { id: 'search' }, 'Search'),
+      h('label.grow', h('input', { type: 'checkbox', name: 'ignore_case', value: 'true', checked: query.ignore_case === 'true' }), 'Ignore case'),
       link('Read a partition by offset', 'records', { name, partition: query.only ?? 0 })),
     h('details.conditions', { open: CONDITIONS.slice(1).some((key) => query[key]) }, h('summary', 'More conditions'), h('div',
-      input('Key', 'key', 'The whole key'), input('Header', 'header', 'name=value'), input('JSON field', 'field', 'customer.id = 42'),
+      input('JSON fields', 'field', 'customer.id = 42 and (total > 100 or city contains "York") and not coupon exists'),
+      input('Key', 'key', 'The whole key'), input('Header', 'header', 'name=value'),
       moment('From', 'from'), moment('Until', 'until'), input('Partition', 'only', 'All', { type: 'number', min: 0 }))));
 }
 
@@ -41,13 +44,18 @@ class RecordList {
   /** New records come newest first, possibly in several responses, and go before this row. */
   #insertBefore = null;
   empty = h('p.empty');
-  node = h('div.card', recordTitles('Position'), this.#rows, this.empty);
+  node = h('div.card');
 
-  constructor(name) {
-    this.source = { name };
+  constructor(source) {
+    this.source = source;
   }
 
-  clear() {
+  get records() {
+    return [...this.#rows.children].flatMap((row) => this.#records.get(row) ?? []);
+  }
+
+  clear(columns) {
+    fill(this.node, recordTitles(this.node, 'Position', columns), this.#rows, this.empty);
     fill(this.#rows);
     this.#add([], () => {});
   }
@@ -88,15 +96,30 @@ class RecordList {
   }
 }
 
+const searchWarnings = ({ warnings, undecoded }) =>
+  (undecoded ? [...warnings, `Some records could not be decoded, so matches may be missing. One is ${visible(undecoded)}.`] : warnings);
+
+/** The responses of a search of its own, to the end. */
+async function* searchPages(name, firstRequest) {
+  for (let page = await get('search', { name, ...firstRequest }); ; page = await get('search', { name, id: page.id })) {
+    yield { records: page.records, warnings: searchWarnings(page) };
+    if (page.done && !page.later) return;
+    await new Promise((resolve) => setTimeout(resolve, Math.min(page.wait_ms, FOLLOW_MS)));
+  }
+}
+
 export function search(user, { name, ...rest }) {
-  const query = Object.fromEntries(CONDITIONS.map((key) => [key, rest[key] || null]));
+  const query = Object.fromEntries([...CONDITIONS, 'ignore_case', 'columns'].map((key) => [key, rest[key] || null]));
+  const firstRequest = { ...query, only: null, partition: query.only };
   const isFiltered = CONDITIONS.some((key) => key !== 'only' && query[key]);
-  const [list, messages, progress] = [new RecordList(name), h('div'), h('span.muted.grow', { role: 'status' })];
+  const [list, messages, progress] = [new RecordList({ name, canSend: user.changes }), h('div'), h('span.muted.grow', { role: 'status' })];
   const stop = button('Stop', () => (wanted > found ? findUpTo(0) : findUpTo(found + MATCHES_PER_PAGE)));
   const more = button('Older', () => findUpTo(found + MATCHES_PER_PAGE));
   /** The latest responses about older and about newer records. */
   let [older, newer] = [null, null];
   let [id, found, wanted, isAsking, failure, queue] = [null, 0, 0, false, null, Promise.resolve()];
+  const warnings = () => [...new Set([older, newer].filter(Boolean).flatMap(searchWarnings))];
+  const save = () => saveRecords(name, { records: list.records, warnings: warnings(), columns: older.columns }, () => searchPages(name, firstRequest));
 
   /** One at a time, because the broker takes a search out of its table while it works on it. */
   function ask(values) {
@@ -145,15 +168,15 @@ export function search(user, { name, ...rest }) {
     more.textContent = done ? `Search ${count(later)} later offsets for records that are out of order` : 'Older';
     if (!id) stop.textContent = more.textContent = 'Search again';
     list.empty.textContent = (!done && 'Nothing found so far.') || (isFiltered ? 'No record matches.' : 'There are no records.');
-    const warnings = new Set([...older.warnings, ...(newer?.warnings ?? [])]);
-    patch(messages, failure && notice(failure, 'bad'), [...warnings].map((text) => notice(text)));
+    patch(messages, failure && notice(failure, 'bad'), warnings().map((text) => notice(text)));
   }
 
   return {
     title: name,
     heading: [topicHeading(user, name, 'records'), searchForm(name, query)],
-    body: [messages, h('div.bar', progress, stop, toggle('Follow', 'follow', refresh), formatSelect(() => list.redraw())), list.node, h('div.bar', more)],
-    load: async () => (id ? { arrived: await ask({ id, newer: true }) } : { first: await ask({ ...query, only: null, partition: query.only }) }),
+    body: [messages, h('div.bar', progress, stop, toggle('Follow', 'follow', refresh), formatSelect(() => list.redraw()), columnsButton(), button('Save', save)),
+      list.node, h('div.bar', more)],
+    load: async () => (id ? { arrived: await ask({ id, newer: true }) } : { first: await ask(firstRequest) }),
     isStill: () => !parameters().follow || isBeingRead(list.node),
     refreshMs: () => (newer && !newer.done ? newer.wait_ms : FOLLOW_MS),
     show({ first, arrived }) {
@@ -163,7 +186,7 @@ export function search(user, { name, ...rest }) {
         return draw();
       }
       [id, found, newer, failure] = [first.id, 0, null, null];
-      list.clear();
+      list.clear(first.columns);
       addOlder(first);
       if (!first.done) findUpTo(MATCHES_PER_PAGE);
     },

@@ -3,14 +3,22 @@
 import { get, post } from './api.js';
 import { area, choice, dialog, field, go, h, reload, typedDialog } from './dom.js';
 
-const ENCODINGS = { text: 'Text', schema: 'JSON, by the latest schema', long: '64-bit integer', int: '32-bit integer', hex: 'Hex', null: 'Null' };
+const POLICIES = { '': "The broker's default", delete: 'Delete old records', compact: 'Compact to the latest of each key', 'compact,delete': 'Compact and delete' };
+const RETENTIONS = [['', "The broker's default"], [3_600_000, '1 hour'], [86_400_000, '1 day'], [604_800_000, '7 days'], [2_592_000_000, '30 days'], [-1, 'Forever']];
 /** The plan must fit one request. */
 const PLAN_LINES_MAX = 1000;
 
 export function createTopic() {
   const number = { type: 'number', min: 1, placeholder: "The broker's default" };
-  const fields = [field('Name', 'name', { required: true }), field('Partitions', 'partitions', number), field('Replication factor', 'replicas', number)];
-  dialog('Create a topic', fields, 'Create', (values) => post('create-topic', values).then(() => go('topic', { name: values.name })));
+  const fields = [field('Name', 'name', { required: true }),
+    h('div.pair', field('Partitions', 'partitions', number), field('Replication factor', 'replicas', number)),
+    h('div.pair', choice('Cleanup policy', 'policy', POLICIES), choice('Retention', 'retention', RETENTIONS)),
+    area('Other settings', 'others', { placeholder: 'key=value, one a line, such as min.insync.replicas=2' })];
+  dialog('Create a topic', fields, 'Create', async ({ policy, retention, others, ...values }) => {
+    const lines = [policy && `cleanup.policy=${policy}`, retention && `retention.ms=${retention}`, others];
+    await post('create-topic', { ...values, configs: lines.join('\n') });
+    go('topic', { name: values.name });
+  });
 }
 
 export function addPartitions(name) {
@@ -29,19 +37,6 @@ export function deleteRecords(name) {
     field('Partition', 'partition', { type: 'number', min: 0, placeholder: 'All partitions' }),
     field('Before offset', 'before', { inputmode: 'numeric', pattern: '\\d{1,19}', placeholder: 'All records' })];
   typedDialog(`Delete records of ${name}`, name, content, (values) => post('delete-records', { name, ...values }).then(reload));
-}
-
-export function produce(name) {
-  const content = [
-    h('div.pair', field('Key', 'key', { placeholder: 'None' }), choice('Key format', 'key_format', ENCODINGS)),
-    area('Value', 'value', { rows: 5 }),
-    h('div.pair', choice('Value format', 'value_format', ENCODINGS), field('Partition', 'partition', { type: 'number', min: 0, placeholder: 'By key' })),
-    area('Headers', 'headers', { rows: 2, placeholder: 'name=value, one a line' }),
-  ];
-  dialog(`Produce to ${name}`, content, 'Send', async (values) => {
-    const written = await post('produce', { name, ...values, key_format: values.key ? values.key_format : 'null' });
-    go('records', { name, ...written, open: 1 });
-  });
 }
 
 export async function reassign(name) {

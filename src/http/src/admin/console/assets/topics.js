@@ -2,12 +2,11 @@
 
 import { get } from './api.js';
 import { configs } from './configs.js';
-import { badge, button, h, link, parameters, patch, tabs, tiles, toggle } from './dom.js';
+import { badge, button, fill, h, link, parameters, patch, tabs, tiles, toggle } from './dom.js';
 import { big, byteRate, bytes, count, short } from './format.js';
+import { produce } from './produce.js';
 import { Table } from './table.js';
-import { addPartitions, createTopic, deleteRecords, deleteTopic, produce, reassign } from './topic_changes.js';
-
-const INTERNAL = ['__consumer_offsets', '__transaction_state', '__share_group_state'];
+import { addPartitions, createTopic, deleteRecords, deleteTopic, reassign } from './topic_changes.js';
 
 /** Returns a function that adds to topics their rates since its previous call. */
 function rateMeter() {
@@ -29,18 +28,22 @@ const dimmed = (format) => (value) => (value ? format(value) : h('span.muted', f
 
 const TOPIC_TABS = { topic: 'Partitions', records: 'Records', 'topic-groups': 'Groups', 'topic-config': 'Configuration' };
 
-function topicActions(user, name, page) {
+function topicActions(user, name, page, isInternal) {
   const action = (text, open, attributes) => button(text, () => open(name), attributes);
   const move = page === 'topic' && user.member && action('Move replicas', reassign);
-  if (INTERNAL.includes(name)) return move;
+  if (isInternal) return move;
   if (page === 'records') return [action('Produce', produce), action('Delete records', deleteRecords, { class: 'bad' })];
   return [move, action('Add partitions', addPartitions), action('Delete topic', deleteTopic, { class: 'bad' })];
 }
 
-export const topicHeading = (user, name, page) => [
-  h('div.bar', h('h1', name), INTERNAL.includes(name) && badge('Internal', 'muted'), user.changes && topicActions(user, name, page)),
-  h('nav', { 'aria-label': 'Topic' }, tabs(TOPIC_TABS, page, { name })),
-];
+export function topicHeading(user, name, page) {
+  const bar = h('div.bar', h('h1', name));
+  const draw = ({ internal }) => fill(bar, h('h1', name), internal && badge('Internal', 'muted'), user.changes && topicActions(user, name, page, internal));
+  // The broker knows its own topics, which all begin like this. It refuses to change them whatever the page offers.
+  if (name.startsWith('_')) get('topic-kind', { name }).catch(() => ({})).then(draw);
+  else draw({});
+  return [bar, h('nav', { 'aria-label': 'Topic' }, tabs(TOPIC_TABS, page, { name }))];
+}
 
 function replication(offline, underReplicated) {
   if (offline) return badge('Offline', 'bad');

@@ -1,6 +1,7 @@
 //! Keys and values as JSON: by their registered schema, or by the format of an internal topic. Decoding is pure, and
 //! belongs on the blocking pool.
 
+use super::text::Needle;
 use bytes::Bytes;
 use corelog_base::services::BUDGET_KEY;
 use corelog_base::state_budget::Budget;
@@ -44,6 +45,14 @@ impl Part {
             Self::Value => "value",
         }
     }
+
+    /// The header that can name its schema.
+    pub fn schema_header(self) -> &'static str {
+        match self {
+            Self::Key => wire::KEY_HEADER,
+            Self::Value => wire::VALUE_HEADER,
+        }
+    }
 }
 
 /// What is known about the format of a topic's records.
@@ -76,6 +85,8 @@ pub struct Decoder<'a> {
     known: HashMap<(SchemaId, bool), Known>,
     /// The JSON that schemas have made, which can be a million times the size of its records.
     pub(super) decoded_bytes: usize,
+    /// Why a search could not look into the latest record that it failed on.
+    pub(super) problem: Option<String>,
 }
 
 struct Known {
@@ -83,8 +94,8 @@ struct Known {
     parsed: Result<Arc<Schema>, String>,
     /// Whether the topic's own subject has it.
     is_of_topic: bool,
-    /// The latest word that [`Decoder::may_add`] was asked about, and its answer.
-    may_add: Option<(String, bool)>,
+    /// The answers of [`Decoder::may_add`], for the few texts of one filter.
+    may_add: Vec<(String, bool)>,
 }
 
 impl Schemas {
@@ -96,7 +107,7 @@ impl Schemas {
     }
 
     pub fn decoder(&self) -> Decoder<'_> {
-        Decoder { schemas: self, known: HashMap::new(), decoded_bytes: 0 }
+        Decoder { schemas: self, known: HashMap::new(), decoded_bytes: 0, problem: None }
     }
 }
 
@@ -131,16 +142,26 @@ impl Decoder<'_> {
         }
     }
 
+    /// For a search. A failure is kept as the `problem`.
+    pub(super) fn json(&mut self, record: &Record<'_>, part: Part) -> Option<Vec<u8>> {
+        Some(self.decode(record, part)?.map_err(|why| self.problem = Some(why)).ok()?.json.into_bytes())
+    }
+
     /// Whether the JSON can contain `word` although the bytes do not. Avro and Protobuf store strings as they are, so a
     /// word that can only be part of a string needs no decoding.
-    pub(super) fn may_add(&mut self, record: &Record<'_>, part: Part, word: &str) -> bool {
+    pub(super) fn may_add(&mut self, record: &Record<'_>, part: Part, word: &Needle) -> bool {
         if !matches!(self.schemas, Schemas::Registry { .. }) {
-            return true;
+            return self.is_active();
         }
-        let Some(known) = framed(record, part).and_then(|it| self.find(it.id, part)) else { return false };
-        known.may_add.take_if(|(asked, _)| asked != word);
-        let answer = || (word.into(), !known.stored.references().is_empty() || may_generate(known.stored.text(), word));
-        known.may_add.get_or_insert_with(answer).1
+        let Some(framed) = framed(record, part) else { return false };
+        // The attempt to decode reports an unknown schema.
+        let Some(known) = self.find(framed.id, part) else { return true };
+        if let Some((_, answer)) = known.may_add.iter().find(|(asked, _)| asked == word.text()) {
+            return *answer;
+        }
+        let answer = !known.stored.references().is_empty() || may_generate(known.stored.text(), word);
+        known.may_add.push((word.text().into(), answer));
+        answer
     }
 
     fn decode_by_schema(
@@ -195,7 +216,7 @@ impl Decoder<'_> {
             }
             let (parsed, subject) = (image.parse(stored).map_err(|why| why.to_string()), subject());
             let is_of_topic = image.users(stored).any(|(user, _)| names::split(&user.name).1 == subject);
-            self.known.insert(key, Known { stored: stored.clone(), parsed, is_of_topic, may_add: None });
+            self.known.insert(key, Known { stored: stored.clone(), parsed, is_of_topic, may_add: Vec::new() });
         }
         self.known.get_mut(&key)
     }
@@ -203,20 +224,23 @@ impl Decoder<'_> {
 
 fn framed<'a>(record: &Record<'a>, part: Part) -> Option<Framed<'a>> {
     let bytes = part.of(record)?;
-    let name = if part == Part::Key { wire::KEY_HEADER } else { wire::VALUE_HEADER };
+    let name = part.schema_header();
     let header = record.headers.iter().filter(|(key, _)| *key == name.as_bytes()).last();
     wire::split(bytes, header.and_then(|(_, value)| value)).ok()
 }
 
 /// Whether decoding by `schema` can write `word` other than by copying it from a string.
-pub(super) fn may_generate(schema: &str, word: &str) -> bool {
-    let is_syntax = |c: char| c.is_control() || "\"\\{}[],:".contains(c);
-    let is_in_number_time_or_uuid = |c: char| c.is_ascii_hexdigit() || "+-.TZs ".contains(c);
-    word.contains(is_syntax)
-        || word.chars().all(is_in_number_time_or_uuid)
-        || "true false null NaN -Infinity".contains(word)
-        // Binary fields are printed in another encoding, and imported types bring names of their own.
-        || [word, "bytes", "fixed", "import"].iter().any(|it| schema.contains(it))
+pub(super) fn may_generate(schema: &str, word: &Needle) -> bool {
+    let is_syntax = |c: char| c.is_control() || "\"\\{}[],:\u{fffd}".contains(c);
+    let is_in_number_time_or_uuid = |c: char| c.is_ascii_hexdigit() || "+-.TtZzs ".contains(c);
+    word.text().contains(is_syntax)
+        || word.text().chars().all(is_in_number_time_or_uuid)
+        || word.occurs_in(b"true false null NaN -Infinity")
+        || word.may_occur_in(schema.as_bytes())
+        // Binary fields are printed in another encoding. The others bring names or text that the schema spells differently.
+        || ["bytes", "fixed", "import", "group ", "extend ", "default =", "default="].iter().any(|it| schema.contains(it))
+        // A descriptor in base64 hides its names.
+        || !schema.contains(['{', '"'])
 }
 
 /// The frame has its own version, the record's type and the record's version.

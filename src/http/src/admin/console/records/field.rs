@@ -1,221 +1,143 @@
-//! Conditions on a field of a JSON document, such as `customer.id = 42` (pure). The document is read in one pass, and
-//! nothing of it is kept.
+//! Conditions on the fields of a JSON document, such as `customer.id = 42 and total > 100` (pure).
 
-use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use super::decimal::Decimal;
+use super::json::{self, JsonError, Path, Select};
+use super::text::{Case, Needle};
 use std::cmp::Ordering;
-use std::fmt;
 
-/// The longer of two that begin alike comes first.
-const OPERATORS: [(&str, &[Ordering]); 7] = [
-    ("!=", &[Ordering::Less, Ordering::Greater]),
-    ("<=", &[Ordering::Less, Ordering::Equal]),
-    (">=", &[Ordering::Greater, Ordering::Equal]),
-    ("==", &[Ordering::Equal]),
-    ("=", &[Ordering::Equal]),
-    ("<", &[Ordering::Less]),
-    (">", &[Ordering::Greater]),
-];
+/// The digits of a number that the prefilter looks for. Each costs one pass over a batch.
+const PREFILTER_DIGITS_MAX: usize = 6;
 
-pub struct Condition {
-    /// Names with dots between them. `None` stands for any field at any depth.
-    path: Option<String>,
-    /// Without one, the field only has to exist.
-    comparison: Option<(&'static [Ordering], Operand)>,
+pub enum Expression {
+    Field(Box<Condition>),
+    Not(Box<Expression>),
+    All(Vec<Expression>),
+    Any(Vec<Expression>),
 }
 
-struct Operand {
-    text: String,
-    integer: Option<i128>,
-    float: Option<f64>,
-}
-
-impl Operand {
-    /// In quotes, it is not a number.
-    fn new(text: &str) -> Self {
-        match text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-            Some(quoted) => Self { text: quoted.into(), integer: None, float: None },
-            None => {
-                let float = text.parse().ok().filter(|number: &f64| number.is_finite());
-                Self { text: text.into(), integer: text.parse().ok(), float }
-            }
+impl Expression {
+    pub fn holds_in(&self, json: &[u8]) -> Result<bool, JsonError> {
+        match self {
+            Self::Field(condition) => condition.holds_in(json),
+            Self::Not(inner) => inner.holds_in(json).map(|holds| !holds),
+            Self::All(parts) => parts.iter().try_fold(true, |all, it| Ok(all && it.holds_in(json)?)),
+            Self::Any(parts) => parts.iter().try_fold(false, |any, it| Ok(any || it.holds_in(json)?)),
         }
     }
+
+    /// The prefilter: false if a document cannot match, given which texts it `may_have`.
+    pub fn may_hold(&self, may_have: &mut dyn FnMut(&Needle) -> bool) -> bool {
+        match self {
+            Self::Field(condition) => condition.required.iter().all(|spellings| spellings.iter().any(&mut *may_have)),
+            Self::Not(_) => true,
+            Self::All(parts) => parts.iter().all(|it| it.may_hold(may_have)),
+            Self::Any(parts) => parts.iter().any(|it| it.may_hold(may_have)),
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub enum Operator {
+    Equal,
+    NotEqual,
+    Order(fn(Ordering) -> bool),
+    Contains,
+}
+
+pub struct Comparison {
+    operator: Operator,
+    text: Needle,
+    number: Option<Decimal<'static>>,
+    is_quoted: bool,
+}
+
+impl Comparison {
+    pub fn new(operator: Operator, text: &str, is_quoted: bool, case: Case) -> Self {
+        let is_numeric = match operator {
+            // Quotes tell the id "007" from "7".
+            Operator::Equal | Operator::NotEqual => !is_quoted,
+            Operator::Order(_) => true,
+            Operator::Contains => false,
+        };
+        let number = Decimal::parse(text).filter(|_| is_numeric).map(Decimal::into_owned);
+        Self { operator, text: Needle::new(text, case), number, is_quoted }
+    }
+
+    fn accepts(&self, value: &[u8], case: Case) -> bool {
+        if matches!(value.first(), Some(b'{' | b'[')) {
+            return matches!(self.operator, Operator::NotEqual);
+        }
+        let string = json::string(value);
+        let text = string.as_deref().unwrap_or_else(|| str::from_utf8(value).unwrap_or_default());
+        let order = || self.order(text, string.is_some(), case);
+        match self.operator {
+            Operator::Equal => order() == Some(Ordering::Equal),
+            Operator::NotEqual => order() != Some(Ordering::Equal),
+            Operator::Order(accepts) => order().is_some_and(accepts),
+            Operator::Contains => value != b"null" && self.text.occurs_in(text.as_bytes()),
+        }
+    }
+
+    /// `None` for values of different types.
+    fn order(&self, text: &str, is_string: bool, case: Case) -> Option<Ordering> {
+        if let Some(wanted) = &self.number {
+            let order = Decimal::parse(text).map(|number| number.compare(wanted));
+            if order.is_some() || !self.is_quoted {
+                return order;
+            }
+        }
+        Some(case.compare(text, self.text.text())).filter(|order| is_string || (order.is_eq() && !self.is_quoted))
+    }
+
+    /// Every accepted value contains one of these.
+    fn spellings(&self, case: Case) -> Option<Vec<Needle>> {
+        if matches!(self.operator, Operator::NotEqual | Operator::Order(_)) {
+            return None;
+        }
+        let Some(number) = &self.number else { return Some(vec![stored_part(self.text.text(), case)]) };
+        let digits = String::from_iter(number.digits());
+        let digits = &digits[digits.len().saturating_sub(PREFILTER_DIGITS_MAX)..];
+        // With an exponent, the point can be between any two digits.
+        let with_point = (1..digits.len()).map(|at| format!("{}.{}", &digits[..at], &digits[at..]));
+        Some([digits.to_owned()].into_iter().chain(with_point).map(|it| Needle::new(&it, Case::Exact)).collect())
+    }
+}
+
+/// A replacement character may stand for invalid UTF-8, so the stored bytes need not have it.
+fn stored_part(text: &str, case: Case) -> Needle {
+    Needle::new(text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default(), case)
+}
+
+pub struct Condition {
+    /// Empty for any field at any depth.
+    path: Path,
+    /// Without one, the field only has to exist.
+    comparison: Option<Comparison>,
+    case: Case,
+    /// A matching document contains one text of each list.
+    required: Vec<Vec<Needle>>,
 }
 
 impl Condition {
-    /// `None` without a path.
-    pub fn parse(text: &str) -> Option<Self> {
-        let operator_at =
-            |at: usize| OPERATORS.iter().find(|(sign, _)| text[at..].starts_with(sign)).map(|it| (at, it));
-        let (path, comparison) = match text.char_indices().find_map(|(at, _)| operator_at(at)) {
-            Some((at, (sign, accepted))) => {
-                (&text[..at], Some((*accepted, Operand::new(text[at + sign.len()..].trim()))))
-            }
-            None => (text, None),
-        };
-        let path = path.trim().trim_start_matches("$.").replace('[', ".").replace(']', "");
-        let path = path.trim_start_matches('.');
-        (!path.is_empty()).then(|| Self { path: Some(path.into()), comparison })
+    pub fn new(path: Path, comparison: Option<Comparison>, case: Case) -> Self {
+        let name = path.iter().filter(|it| it.parse::<usize>().is_err()).max_by_key(|it| it.len());
+        let value = comparison.as_ref().and_then(|it| it.spellings(case));
+        let required = value.into_iter().chain(name.map(|name| vec![stored_part(name, case)])).collect();
+        Self { path, comparison, case, required }
     }
 
-    pub fn any_field_equals(text: &str) -> Self {
-        Self { path: None, comparison: Some((&[Ordering::Equal], Operand::new(text))) }
+    pub fn any_field_equals(text: &str, case: Case) -> Self {
+        let quoted = json::string(text.as_bytes());
+        let comparison = Comparison::new(Operator::Equal, quoted.as_deref().unwrap_or(text), quoted.is_some(), case);
+        Self::new(Path::new(), Some(comparison), case)
     }
 
-    /// Text that every matching document contains, however its writer escapes strings. It may be empty.
-    pub fn word(&self) -> &str {
-        let source = match &self.comparison {
-            // The same number may be written with more or fewer decimals.
-            Some(([Ordering::Equal], Operand { text, float: Some(_), .. })) => {
-                let digits = text.split('.').next().unwrap_or_default().trim_start_matches(['+', '-', '0']);
-                if text.contains(['e', 'E']) { "" } else { digits }
-            }
-            Some(([Ordering::Equal], operand)) => &operand.text,
-            _ => self.path.as_deref().unwrap_or_default(),
-        };
-        let words = source.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_');
-        // A number in a path may be an index.
-        let is_path = !matches!(self.comparison, Some(([Ordering::Equal], _)));
-        words
-            .filter(|word| !is_path || word.parse::<usize>().is_err())
-            .max_by_key(|word| word.len())
-            .unwrap_or_default()
-    }
-
-    /// False for what is not JSON.
-    pub fn holds_in(&self, json: &[u8]) -> bool {
-        let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
-        let walk = Walk { condition: self, rest: self.path.as_deref().unwrap_or_default() };
-        walk.deserialize(&mut serde_json::Deserializer::from_slice(json)).unwrap_or(false)
-    }
-}
-
-/// A value of the document, from which `rest` of the path leads to the field.
-#[derive(Clone, Copy)]
-struct Walk<'a> {
-    condition: &'a Condition,
-    rest: &'a str,
-}
-
-impl Walk<'_> {
-    /// The walk into the member `name`, which may have dots of its own.
-    fn enter(self, name: &str) -> Option<Self> {
-        if self.condition.path.is_none() {
-            return Some(self);
-        }
-        let rest = self.rest.strip_prefix(name).filter(|_| !name.is_empty())?;
-        Some(Self { rest: if rest.is_empty() { rest } else { rest.strip_prefix('.')? }, ..self })
-    }
-
-    fn only_has_to_exist(self) -> bool {
-        self.rest.is_empty() && self.condition.comparison.is_none()
-    }
-
-    /// `compare` gives `None` for values of different types, which are unequal and nothing else.
-    fn scalar<E>(self, compare: impl FnOnce(&Operand) -> Option<Ordering>) -> Result<bool, E> {
-        let holds = |(accepted, operand): &(&[Ordering], Operand)| match compare(operand) {
-            Some(order) => accepted.contains(&order),
-            None => *accepted == [Ordering::Less, Ordering::Greater],
-        };
-        Ok(self.rest.is_empty() && self.condition.comparison.as_ref().is_none_or(holds))
-    }
-
-    fn integer<E>(self, value: i128) -> Result<bool, E> {
-        self.scalar(|it| it.integer.map(|other| value.cmp(&other)).or_else(|| (value as f64).partial_cmp(&it.float?)))
-    }
-
-    fn constant<E>(self, name: &str) -> Result<bool, E> {
-        self.scalar(|it| (it.text == name).then_some(Ordering::Equal))
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for Walk<'_> {
-    type Value = bool;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<bool, D::Error> {
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Walk<'_> {
-    type Value = bool;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("any value")
-    }
-
-    fn visit_unit<E: Error>(self) -> Result<bool, E> {
-        self.constant("null")
-    }
-
-    fn visit_bool<E: Error>(self, value: bool) -> Result<bool, E> {
-        self.constant(if value { "true" } else { "false" })
-    }
-
-    fn visit_i64<E: Error>(self, value: i64) -> Result<bool, E> {
-        self.integer(value.into())
-    }
-
-    fn visit_u64<E: Error>(self, value: u64) -> Result<bool, E> {
-        self.integer(value.into())
-    }
-
-    fn visit_f64<E: Error>(self, value: f64) -> Result<bool, E> {
-        self.scalar(|it| value.partial_cmp(&it.float?))
-    }
-
-    /// Protobuf's JSON has 64-bit numbers in quotes.
-    fn visit_str<E: Error>(self, value: &str) -> Result<bool, E> {
-        match (&self.condition.comparison, value.parse()) {
-            (Some((_, Operand { float: Some(_), .. })), Ok(number)) => self.integer(number),
-            _ => self.scalar(|it| Some(value.cmp(&it.text))),
-        }
-    }
-
-    /// One element is enough, unless the path gives an index.
-    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<bool, A::Error> {
-        let (first, rest) = self.rest.split_once('.').unwrap_or((self.rest, ""));
-        let (wanted, mut holds) = (first.parse::<usize>().ok(), self.only_has_to_exist());
-        let walk = if wanted.is_some() { Self { rest, ..self } } else { self };
-        let mut index = 0;
-        while let Some(holds_here) = elements.next_element_seed(walk)? {
-            holds |= holds_here && wanted.is_none_or(|wanted| wanted == index);
-            index += 1;
-        }
+    pub fn holds_in(&self, json: &[u8]) -> Result<bool, JsonError> {
+        let select = if self.path.is_empty() { Select::Descendants } else { Select::Elements };
+        let mut holds = false;
+        json::walk(json, &self.path, select, self.case, &mut |value| {
+            holds = holds || self.comparison.as_ref().is_none_or(|it| it.accepts(value, self.case));
+        })?;
         Ok(holds)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<bool, A::Error> {
-        let mut holds = self.only_has_to_exist();
-        while let Some(entered) = members.next_key_seed(Member(self))? {
-            match entered {
-                Some(walk) => holds |= members.next_value_seed(walk)?,
-                None => IgnoredAny = members.next_value()?,
-            }
-        }
-        Ok(holds)
-    }
-}
-
-/// Reads the name of a member without allocating.
-struct Member<'a>(Walk<'a>);
-
-impl<'de, 'a> DeserializeSeed<'de> for Member<'a> {
-    type Value = Option<Walk<'a>>;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
-        deserializer.deserialize_str(self)
-    }
-}
-
-impl<'a> Visitor<'_> for Member<'a> {
-    type Value = Option<Walk<'a>>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a name")
-    }
-
-    fn visit_str<E: Error>(self, name: &str) -> Result<Self::Value, E> {
-        Ok(self.0.enter(name))
     }
 }

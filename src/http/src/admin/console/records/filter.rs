@@ -1,16 +1,18 @@
-//! Which records a search finds (pure). Every condition has bytes that a match must contain unless it is decoded, so most
-//! batches cost one `memmem`.
+//! Which records a search finds (pure). Most conditions have text that a match must contain unless it is decoded. The
+//! prefilter looks for that in a whole batch, which spares parsing its records.
 
 use super::decoder::{Decoder, Part};
-use super::field::Condition;
+use super::field::{Condition, Expression};
+use super::json::{self, DEPTH_MAX, JsonError};
+use super::syntax::parse_expression;
+use super::text::{Case, Needle};
 use crate::admin::console::{Error, Result};
 use corelog_record::Record;
-use memchr::memmem::Finder;
-use std::fmt::Write;
+use memchr::memmem;
 use std::ops::RangeInclusive;
 
 /// The conditions as the user wrote them. A record must meet all.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Query {
     /// Anywhere in the key, the value or the headers.
     pub text: Option<String>,
@@ -18,36 +20,69 @@ pub struct Query {
     pub key: Option<String>,
     /// `name` or `name=value`.
     pub header: Option<String>,
-    /// A [`Condition`] on the value.
+    /// An [`Expression`] on the value.
     pub field: Option<String>,
     pub from_ms: Option<i64>,
     pub until_ms: Option<i64>,
+    pub ignores_case: bool,
 }
 
 pub struct Filter {
     pub times: RangeInclusive<i64>,
-    text: Option<(String, Spellings)>,
-    key: Option<(Condition, Spellings)>,
-    header: Option<(Spellings, Option<String>)>,
-    field: Option<(Condition, Spellings)>,
+    text: Option<Needle>,
+    key: Option<Key>,
+    header: Option<Header>,
+    field: Option<Expression>,
 }
 
-/// Byte strings that mean the same.
-struct Spellings(Vec<Finder<'static>>);
+struct Key {
+    text: Needle,
+    /// As Kafka's serializers write the number.
+    integers: Vec<Vec<u8>>,
+    any_field: Condition,
+}
 
-impl Spellings {
-    fn new(spellings: impl IntoIterator<Item = Vec<u8>>) -> Self {
-        let mut spellings = Vec::from_iter(spellings);
-        spellings.dedup();
-        Self(spellings.iter().map(|bytes| Finder::new(bytes).into_owned()).collect())
+impl Key {
+    fn new(text: &str, case: Case) -> Self {
+        let int = text.parse::<i32>().map(|number| number.to_be_bytes().to_vec());
+        let long = text.parse::<i64>().map(|number| number.to_be_bytes().to_vec());
+        let integers = int.into_iter().chain(long).collect();
+        Self { text: Needle::new(text, case), integers, any_field: Condition::any_field_equals(text, case) }
     }
 
-    fn occur_in(&self, bytes: &[u8]) -> bool {
-        self.0.iter().any(|finder| finder.find(bytes).is_some())
+    fn may_occur_in(&self, records: &[u8]) -> bool {
+        self.text.may_occur_in(records) || self.integers.iter().any(|it| memmem::find(records, it).is_some())
     }
 
-    fn include(&self, bytes: &[u8]) -> bool {
-        self.0.iter().any(|finder| finder.needle() == bytes)
+    fn matches(&self, record: &Record<'_>, decoder: &mut Decoder<'_>) -> bool {
+        let Some(key) = record.key else { return false };
+        let is_wanted = |json: &[u8]| self.text.equals(json) || self.any_field.holds_in(json) == Ok(true);
+        self.text.equals(key)
+            || self.integers.iter().any(|it| it == key)
+            || json::string(key).is_some_and(|text| self.text.equals(text.as_bytes()) && str::from_utf8(key).is_ok())
+            || decoder.json(record, Part::Key).is_some_and(|json| is_wanted(&json))
+    }
+}
+
+struct Header {
+    name: Needle,
+    value: Option<Needle>,
+}
+
+impl Header {
+    fn parse(text: &str, case: Case) -> Result<Self> {
+        let (name, value) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
+        if name.contains(['<', '>']) || name.ends_with(['!', '~']) || value.is_some_and(|it| it.starts_with(['=', '~']))
+        {
+            return Err(Error::invalid("Write the header as name or name=value. It takes no other comparison."));
+        }
+        Ok(Self { name: Needle::new(name.trim(), case), value: value.map(|value| Needle::new(value.trim(), case)) })
+    }
+
+    fn matches(&self, record: &Record<'_>) -> bool {
+        let is_wanted =
+            |value: Option<&[u8]>| self.value.as_ref().is_none_or(|it| value.is_some_and(|value| it.equals(value)));
+        record.headers.iter().any(|(name, value)| self.name.equals(name) && is_wanted(value))
     }
 }
 
@@ -57,26 +92,14 @@ impl Filter {
         if times.is_empty() {
             return Err(Error::invalid("The time range ends before it begins."));
         }
-        let field = query.field.map(|text| {
-            Condition::parse(&text).ok_or(Error::invalid("Write the JSON field as in customer.id = 42 or total > 100."))
-        });
-        let header = query.header.map(|text| {
-            let (name, value) = text.split_once('=').map_or((&*text, None), |(name, value)| (name, Some(value)));
-            (Spellings::new([name.trim().into()]), value.map(|value| value.trim().to_owned()))
-        });
-        let key = query.key.map(|text| {
-            let int = text.parse::<i32>().map(|number| number.to_be_bytes().to_vec());
-            let long = text.parse::<i64>().map(|number| number.to_be_bytes().to_vec());
-            let quoted = format!("\"{text}\"").into_bytes();
-            let spellings = [text.clone().into_bytes(), quoted].into_iter().chain(int).chain(long);
-            (Condition::any_field_equals(&text), Spellings::new(spellings))
-        });
-        let text = query.text.map(|text| (text.clone(), Spellings::new([escaped(&text).into(), text.into()])));
-        let field = field.transpose()?.map(|condition| {
-            let word = Spellings::new([condition.word().into()]);
-            (condition, word)
-        });
-        Ok(Self { times, text, key, header, field })
+        let case = if query.ignores_case { Case::Ignored } else { Case::Exact };
+        Ok(Self {
+            times,
+            text: query.text.map(|text| Needle::new(&text, case)),
+            key: query.key.map(|text| Key::new(&text, case)),
+            header: query.header.map(|text| Header::parse(&text, case)).transpose()?,
+            field: query.field.map(|text| parse_expression(&text, case)).transpose()?,
+        })
     }
 
     /// Whether every record matches.
@@ -90,72 +113,43 @@ impl Filter {
 
     /// False if no record of a batch can match without being decoded.
     pub fn may_match_in(&self, records: &[u8]) -> bool {
-        let wanted = [
-            self.text.as_ref().map(|it| &it.1),
-            self.field.as_ref().map(|it| &it.1),
-            self.key.as_ref().map(|it| &it.1),
-            self.header.as_ref().map(|it| &it.0),
-        ];
-        wanted.into_iter().flatten().all(|spellings| spellings.occur_in(records))
+        self.text.as_ref().is_none_or(|it| it.may_occur_in(records))
+            && self.key.as_ref().is_none_or(|it| it.may_occur_in(records))
+            && self.header.as_ref().is_none_or(|it| it.name.occurs_in(records))
+            && self.field.as_ref().is_none_or(|it| it.may_hold(&mut |text| text.may_occur_in(records)))
     }
 
     /// All conditions but the time. The cheap ones come first.
     pub fn matches(&self, record: &Record<'_>, decoder: &mut Decoder<'_>) -> bool {
-        self.matches_header(record)
-            && self.matches_key(record, decoder)
-            && self.matches_text(record, decoder)
-            && self.matches_field(record, decoder)
-    }
-
-    fn matches_header(&self, record: &Record<'_>) -> bool {
-        let Some((name, wanted)) = &self.header else { return true };
-        let is_wanted = |value: Option<&[u8]>| wanted.as_ref().is_none_or(|it| value == Some(it.as_bytes()));
-        record.headers.iter().any(|(key, value)| name.include(key) && is_wanted(value))
-    }
-
-    fn matches_key(&self, record: &Record<'_>, decoder: &mut Decoder<'_>) -> bool {
-        let Some((any_field, spellings)) = &self.key else { return true };
-        let is_wanted = |json: String| spellings.include(json.as_bytes()) || any_field.holds_in(json.as_bytes());
-        record.key.is_some_and(|key| spellings.include(key)) || json(record, Part::Key, decoder).is_some_and(is_wanted)
-    }
-
-    fn matches_text(&self, record: &Record<'_>, decoder: &mut Decoder<'_>) -> bool {
-        let Some((text, spellings)) = &self.text else { return true };
-        let has_text = |bytes: Option<&[u8]>| bytes.is_some_and(|bytes| spellings.occur_in(bytes));
-        let has_decoded_text = |part| {
-            decoder.may_add(record, part, text) && has_text(json(record, part, decoder).as_ref().map(String::as_bytes))
-        };
-        has_text(record.value)
-            || has_text(record.key)
-            || record.headers.iter().any(|(key, value)| has_text(Some(key)) || has_text(value))
-            || [Part::Value, Part::Key].into_iter().any(has_decoded_text)
-    }
-
-    fn matches_field(&self, record: &Record<'_>, decoder: &mut Decoder<'_>) -> bool {
-        let Some((condition, word)) = &self.field else { return true };
-        let Some(value) = record.value else { return false };
-        let has_word = word.occur_in(value);
-        if !has_word && !decoder.may_add(record, Part::Value, condition.word()) {
-            return false;
-        }
-        match json(record, Part::Value, decoder) {
-            Some(json) => condition.holds_in(json.as_bytes()),
-            None => has_word && condition.holds_in(value),
-        }
+        self.header.as_ref().is_none_or(|it| it.matches(record))
+            && self.key.as_ref().is_none_or(|it| it.matches(record, decoder))
+            && self.text.as_ref().is_none_or(|it| has_text(record, it, decoder))
+            && self.field.as_ref().is_none_or(|it| meets(record, it, decoder))
     }
 }
 
-fn json(record: &Record<'_>, part: Part, decoder: &mut Decoder<'_>) -> Option<String> {
-    Some(decoder.decode(record, part)?.ok()?.json)
+fn has_text(record: &Record<'_>, text: &Needle, decoder: &mut Decoder<'_>) -> bool {
+    let is_stored = |bytes: &[u8]| text.occurs_in(bytes) || (bytes.contains(&b'\\') && text.occurs_in_unescaped(bytes));
+    // The decoder's own escapes are not the record's text, unless the user has copied one from the page.
+    let is_in_json =
+        |json: Vec<u8>| text.occurs_in_unescaped(&json) || (text.text().contains('\\') && text.occurs_in(&json));
+    let is_decoded = |part| decoder.may_add(record, part, text) && decoder.json(record, part).is_some_and(is_in_json);
+    record.value.is_some_and(is_stored)
+        || record.key.is_some_and(is_stored)
+        || record.headers.iter().any(|(name, value)| is_stored(name) || value.is_some_and(is_stored))
+        || [Part::Value, Part::Key].into_iter().any(is_decoded)
 }
 
-/// As in JSON that is written in ASCII, which is Python's default.
-fn escaped(text: &str) -> String {
-    text.encode_utf16().fold(String::new(), |mut out, unit| {
-        let _ = match u8::try_from(unit) {
-            Ok(byte @ ..0x80) => out.write_char(byte.into()),
-            _ => write!(out, "\\u{unit:04x}"),
-        };
-        out
-    })
+fn meets(record: &Record<'_>, expression: &Expression, decoder: &mut Decoder<'_>) -> bool {
+    let Some(value) = record.value else { return false };
+    if !expression.may_hold(&mut |text| text.may_occur_in(value) || decoder.may_add(record, Part::Value, text)) {
+        return false;
+    }
+    let decoded = decoder.json(record, Part::Value);
+    let json = decoded.as_deref().unwrap_or(value);
+    let holds = if json::has_fields(json) { expression.holds_in(json) } else { Ok(false) };
+    if holds == Err(JsonError::TooDeep) {
+        decoder.problem = Some(format!("its JSON has more than {DEPTH_MAX} levels"));
+    }
+    holds == Ok(true)
 }

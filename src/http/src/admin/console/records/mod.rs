@@ -1,20 +1,27 @@
 //! Reading, decoding and searching records. The views turn HTTP requests into calls of these.
 
+mod columns;
+mod decimal;
 mod decoder;
 mod field;
 mod filter;
+mod json;
+mod memory;
 mod page;
 mod reader;
 mod registry;
 mod scan;
 mod search;
 mod searches;
+mod syntax;
 #[cfg(test)]
 mod tests;
+mod text;
 
+pub use columns::Columns;
 pub use decoder::{Part, Schemas};
 pub use filter::{Filter, Query};
-pub use page::{Page, whole_part};
+pub use page::{Page, check_whole_size, describe_whole, whole_part};
 pub use reader::Reader;
 pub use registry::registry_image;
 pub use search::{Pace, Search};

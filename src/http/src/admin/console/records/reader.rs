@@ -1,14 +1,16 @@
 //! Reading a partition from its leader, as a consumer without a group would.
 
+use super::memory::{BatchMemory, lacks_memory};
 use super::page::Page;
-use super::{RECORDS_PER_PAGE, Schemas};
-use crate::admin::console::partitions::{leader_of, offsets_at};
+use super::{Columns, RECORDS_PER_PAGE, Schemas, offset_of};
+use crate::admin::console::partitions::{LATEST, leader_of, offsets_at};
 use crate::admin::console::{Caller, Error, Result};
+use crate::http_server::NoMemory;
 use corelog_base::Offset;
 use corelog_cluster::peer::leader::{FetchOptions, Fetched, Leader, fetch_request};
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::ApiKey;
-use corelog_record::batches;
+use corelog_record::{BatchHeader, Record, Records, batches};
 use corelog_security::acl::Operation;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,20 +47,46 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads until `page` is complete.
-    pub async fn fill(&self, mut page: Page, schemas: &Schemas) -> Result<Page> {
+    pub async fn fill(&self, mut page: Page, schemas: &Schemas, columns: &Columns) -> Result<Page> {
         let _turn = self.caller.console.reading.lock().await;
         for _ in 0..FETCHES_MAX {
             if page.is_complete() {
                 break;
             }
             let (fetched, schemas) = (self.fetch_with_outcomes(page.remaining.start).await?, schemas.clone());
-            page = self.caller.isolate(move || page.add(&fetched, &schemas).map(|()| page)).await??;
+            let (columns, share) = (columns.clone(), self.caller.console.memory.0.clone());
+            page = self.caller.isolate(move || page.add(&fetched, &schemas, &columns, &share).map(|()| page)).await??;
         }
         Ok(page)
     }
 
+    /// Runs `job` off the core, on the record at `offset`.
+    pub async fn with_record<T: Send + 'static>(
+        &self,
+        offset: i64,
+        job: impl FnOnce(&BatchHeader, &Record<'_>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let missing = move || Error::not_found(format!("There is no readable record at offset {offset}."));
+        // A fetch at the end would wait for a record.
+        if offset == self.offset_at(LATEST).await? {
+            return Err(missing());
+        }
+        let _turn = self.caller.console.reading.lock().await;
+        let (fetched, share) = (self.fetch_batches(offset).await?, self.caller.console.memory.0.clone());
+        let find = move || {
+            let memory = BatchMemory::new(&share, &fetched.records);
+            let batch = fetched.batches(Offset(offset), memory.bytes_max).next().ok_or_else(missing)?;
+            let read = batch.and_then(|batch| Ok((batch.header, memory.body(&batch)?)));
+            let (header, body) =
+                read.map_err(|it| if lacks_memory(&it.cause) { NoMemory.into() } else { missing() })?;
+            let mut records = Records::new(&body, header.count()).map_while(std::result::Result::ok);
+            job(&header, &records.find(|record| offset_of(&header, record) == offset).ok_or_else(missing)?)
+        };
+        self.caller.isolate(find).await?
+    }
+
     /// Fails if the user's quota allows no records now.
-    pub async fn fetch_batches(&self, offset: i64) -> Result<Fetched> {
+    async fn fetch_batches(&self, offset: i64) -> Result<Fetched> {
         within_quota(self.fetch(offset, FETCH_BYTES, false).await?)
     }
 

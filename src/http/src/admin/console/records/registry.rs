@@ -3,7 +3,6 @@
 use super::Schemas;
 use crate::admin::console::caller::within_timeout;
 use crate::admin::console::{Caller, Error, Result};
-use corelog_config::RegistryConfig;
 use corelog_registry::Image;
 use corelog_ring::runtime;
 use corelog_security::acl::{Operation, ResourceType};
@@ -18,10 +17,8 @@ const DECODING_PARTS: usize = 4;
 /// All that has been registered so far. `None` if the cluster has no registry's topic, or the user may not see it.
 pub async fn registry_image(caller: &Caller<'_>) -> Result<Option<Arc<Image>>> {
     let registry = &caller.console.admin.registry;
-    // Without a listener, the topic may belong to another registry, whose rules this broker does not know.
-    let is_served = || RegistryConfig::of(&caller.node.shared().config.settings).listener.is_some();
     let may_read_topic = || caller.permissions.allow(Operation::Read, ResourceType::Topic, corelog_registry::TOPIC);
-    if !registry.has_topic() || !(may_read_topic() || is_served()) {
+    if !registry.has_topic() || !(may_read_topic() || caller.console.serves_registry) {
         return Ok(None);
     }
     let outdated = async {

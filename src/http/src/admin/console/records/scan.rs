@@ -4,9 +4,11 @@
 //! [`Merge`] always continues with the partition whose next record may be the newest.
 
 use super::decoder::{Decoder, Schemas};
-use super::{DECOMPRESSED_BYTES_MAX, Filter, RECORDS_PER_PAGE, offset_of, timestamp_of};
+use super::memory::{BatchMemory, explain};
+use super::{Filter, RECORDS_PER_PAGE, offset_of, timestamp_of};
 use bytes::Bytes;
 use corelog_base::Offset;
+use corelog_base::state_budget::Budget;
 use corelog_record::{Compression, FetchedBatch, FetchedBatches, Records, UnreadableBatch};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -18,6 +20,8 @@ const FETCH_BYTES_MIN: f64 = 4096.0;
 const WINDOW_BYTES_MAX: f64 = (8 << 20) as f64;
 /// The matches that all partitions of a merge together keep for later pages.
 const MATCHES_MAX: usize = 20_000;
+/// Records that need no decoding are tested for so many bytes between two looks at the clock.
+const UNTIMED_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Match {
@@ -28,6 +32,8 @@ pub struct Match {
 
 pub struct Scan {
     pub partition: i32,
+    /// The offset of a record that the filter could not look into, and why.
+    pub undecoded: Option<(i64, String)>,
     /// The offsets below the completed windows.
     unread: Range<i64>,
     /// The upper part of `unread`, which is being read.
@@ -52,6 +58,7 @@ struct Window {
 struct Matcher<'a> {
     filter: &'a Filter,
     decoder: Decoder<'a>,
+    memory: &'a BatchMemory,
     is_late: &'a dyn Fn() -> bool,
 }
 
@@ -78,12 +85,14 @@ impl Scan {
         fetched: &Bytes,
         filter: &Filter,
         schemas: &Schemas,
+        share: &Budget,
         is_late: &dyn Fn() -> bool,
     ) -> Option<String> {
         let mut window = self.window.take()?;
-        let mut matcher = Matcher { filter, decoder: schemas.decoder(), is_late };
+        let memory = &BatchMemory::new(share, fetched);
+        let mut matcher = Matcher { filter, decoder: schemas.decoder(), memory, is_late };
         let (fetched_at, mut bytes, mut problem) = (window.position, 0, None);
-        let mut batches = FetchedBatches::new(fetched.clone(), Offset(fetched_at), DECOMPRESSED_BYTES_MAX);
+        let mut batches = FetchedBatches::new(fetched.clone(), Offset(fetched_at), memory.bytes_max);
         let mut first_offset = fetched_at;
         while let Some(batch) = batches.next() {
             let was_slow = !batch.as_ref().is_ok_and(|it| it.header.compression() == Some(Compression::None));
@@ -99,7 +108,7 @@ impl Scan {
                 self.add_batch(&batch, &mut window, &mut matcher)
             });
             let is_complete = added.unwrap_or_else(|UnreadableBatch { offset, cause }| {
-                problem = Some(format!("the batch at offset {offset} is unreadable: {cause}"));
+                problem = Some(format!("the batch at offset {offset} is unreadable: {}", explain(&cause)));
                 true
             });
             if is_complete {
@@ -128,17 +137,18 @@ impl Scan {
         &mut self,
         batch: &FetchedBatch,
         window: &mut Window,
-        Matcher { filter, decoder, is_late }: &mut Matcher<'_>,
+        Matcher { filter, decoder, memory, is_late }: &mut Matcher<'_>,
     ) -> Result<bool, UnreadableBatch> {
         let header = &batch.header;
         if header.is_control() || header.max_timestamp().0 < *filter.times.start() {
             return Ok(true);
         }
-        let body = batch.body()?;
+        let body = memory.body(batch)?;
         let (may_match, may_decode) = (filter.may_match_in(&body), filter.needs_decoding() && decoder.is_active());
         if !may_match && !may_decode {
             return Ok(true);
         }
+        let mut untimed_bytes = 0;
         for record in Records::new(&body, header.count()) {
             let record = record.map_err(|error| batch.unreadable(error))?;
             let decodes = may_decode && decoder.applies(&record);
@@ -155,9 +165,16 @@ impl Scan {
                 }
                 self.matches.push_back(Match { timestamp, partition: self.partition, offset });
             }
-            if decodes && is_late() {
-                window.position = offset + 1;
-                return Ok(false);
+            if let Some(why) = decoder.problem.take() {
+                self.undecoded = Some((offset, why));
+            }
+            untimed_bytes += record.value.map_or(0, <[u8]>::len);
+            if decodes || untimed_bytes > UNTIMED_BYTES_MAX {
+                untimed_bytes = 0;
+                if is_late() {
+                    window.position = offset + 1;
+                    return Ok(false);
+                }
             }
         }
         Ok(true)
@@ -199,12 +216,18 @@ pub enum Step {
 }
 
 impl Merge {
+    /// The most memory that it takes for so many partitions. Its tree and its queues can be half empty.
+    pub fn bytes_max(partitions: usize) -> usize {
+        2 * (partitions * size_of::<Scan>() + MATCHES_MAX.min(partitions * RECORDS_PER_PAGE) * size_of::<Match>())
+    }
+
     pub fn new(ranges: &[(i32, Range<i64>)]) -> Self {
         let matches_max = (MATCHES_MAX / ranges.len().max(1)).clamp(1, RECORDS_PER_PAGE);
         let mut merge = Self::default();
         for (partition, offsets) in ranges {
             merge.put(Scan {
                 partition: *partition,
+                undecoded: None,
                 unread: offsets.start.max(0)..offsets.end,
                 window: None,
                 matches: VecDeque::new(),

@@ -5,10 +5,12 @@
 
 use super::page::unreadable;
 use super::scan::{Match, Merge, Scan, Step};
-use super::{Filter, Page, RECORDS_PER_PAGE, Reader, Schemas};
+use super::{Columns, Filter, Page, RECORDS_PER_PAGE, Reader, Schemas};
 use crate::admin::console::partitions::{EARLIEST, LATEST, offsets_at};
 use crate::admin::console::{Caller, Error, Result};
+use crate::http_server::NoMemory;
 use corelog_base::local::Lock;
+use corelog_base::state_budget::Charge;
 use corelog_base::{Instant, Uuid};
 use corelog_metadata::image::TopicImage;
 use corelog_ring::{clock, runtime};
@@ -31,6 +33,8 @@ const QUOTA_WAIT_MAX: Duration = Duration::from_secs(10);
 const WARNINGS_MAX: usize = 10;
 /// Up to so many offsets after the end of a time range are searched with it, because timestamps can be out of order.
 const LATER_OFFSETS_MAX: u64 = 100_000;
+/// An estimate for the largest filter and columns that fit a request, and the warnings.
+const QUERY_BYTES: usize = 128 << 10;
 
 type Ranges = Vec<(i32, Range<i64>)>;
 
@@ -58,6 +62,7 @@ pub struct Search {
     pub topic_id: Uuid,
     only_partition: Option<i32>,
     filter: Arc<Filter>,
+    columns: Columns,
     schemas: Schemas,
     /// The records that existed at the start.
     older: Merge,
@@ -73,6 +78,9 @@ pub struct Search {
     /// After a failed fetch, or one that exceeded a quota.
     paused_until: Instant,
     warnings: BTreeSet<String>,
+    /// One of the records that the filter could not look into.
+    undecoded: Option<String>,
+    _memory: Charge,
 }
 
 impl Search {
@@ -82,6 +90,7 @@ impl Search {
         topic: &TopicImage,
         partition: Option<i32>,
         filter: Filter,
+        columns: Columns,
     ) -> Result<Self> {
         if partition.is_none() && topic.partitions.len() > PARTITIONS_MAX {
             return Err(Error::invalid(format!("The topic has more than {PARTITIONS_MAX} partitions. Choose one.")));
@@ -89,10 +98,14 @@ impl Search {
         if let Some(partition) = partition {
             Reader::new(caller, topic, partition)?;
         }
+        // One merge is for the older records, and one for the newer.
+        let bytes = QUERY_BYTES + 2 * Merge::bytes_max(partition.map_or(topic.partitions.len(), |_| 1));
+        let memory = caller.console.searches.borrow_mut().reserve(&caller.principal(), bytes).ok_or(NoMemory)?;
         let mut search = Self {
             topic_id: topic.id,
             only_partition: partition,
             filter: Arc::new(filter),
+            columns,
             schemas: Schemas::None,
             older: Merge::default(),
             later: Vec::new(),
@@ -103,6 +116,8 @@ impl Search {
             retries: 0,
             paused_until: Instant::default(),
             warnings: BTreeSet::new(),
+            undecoded: None,
+            _memory: memory,
         };
         search.ends = search.current_ends(caller, topic).await;
         // Only now, so that the schemas of all those records are known.
@@ -259,14 +274,17 @@ impl Search {
         }
         self.retries = 0;
         self.bytes_read += fetched.records.len() as u64;
-        let (filter, schemas) = (self.filter.clone(), self.schemas.clone());
+        let (filter, schemas, share) = (self.filter.clone(), self.schemas.clone(), caller.console.memory.0.clone());
         let job = move || {
             let deadline = clock::mono().plus(SLICE);
-            (scan.add(&fetched.records, &filter, &schemas, &|| clock::mono() >= deadline), scan)
+            (scan.add(&fetched.records, &filter, &schemas, &share, &|| clock::mono() >= deadline), scan)
         };
         let scanned = caller.isolate(job).await;
-        let (problem, scan) =
+        let (problem, mut scan) =
             scanned.map_err(|error| self.warn(format!("Some records are missing. {}", error.message))).ok()?;
+        if let Some((offset, why)) = scan.undecoded.take() {
+            self.undecoded.get_or_insert_with(|| format!("{partition}:{offset}: {why}"));
+        }
         if let Some(why) = problem {
             self.warn(format!("Records of partition {partition} were skipped: {why}."));
         }
@@ -308,6 +326,8 @@ impl Search {
             "bytes": self.bytes_read,
             "wait_ms": self.wait(caller).as_millis() as u64,
             "warnings": self.warnings,
+            "undecoded": self.undecoded,
+            "columns": self.columns.titles(),
         });
         // What has been compacted away meanwhile is left out. Errors about whole batches come last.
         let found: Vec<_> = matches.iter().filter_map(|it| records.remove(&(it.partition, it.offset))).collect();
@@ -333,8 +353,11 @@ impl Search {
     ) -> Vec<(i64, Value)> {
         let mut records = Vec::new();
         while let Some(&first) = offsets.first() {
-            let read =
-                async { Reader::new(caller, topic, partition)?.fill(Page::of(offsets.clone()), &self.schemas).await };
+            let read = async {
+                Reader::new(caller, topic, partition)?
+                    .fill(Page::of(offsets.clone()), &self.schemas, &self.columns)
+                    .await
+            };
             match read.await {
                 Ok(page) => {
                     offsets = offsets.split_off(&page.remaining.start.max(first + 1));

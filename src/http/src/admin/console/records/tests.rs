@@ -1,8 +1,12 @@
+mod conditions;
+mod model;
+
 use super::decoder::may_generate;
-use super::field::Condition;
 use super::scan::{Match, Merge, Step};
+use super::text::{Case, Needle};
 use super::*;
 use bytes::Bytes;
+use corelog_base::state_budget::Budget;
 use corelog_base::{Offset, ProducerEpoch, ProducerId, TimestampMs};
 use corelog_cluster::peer::leader::Fetched;
 use corelog_record::control::EndTxnMarker;
@@ -43,7 +47,7 @@ fn search(logs: &[Vec<Bytes>], filter: &Filter) -> (Vec<Match>, usize) {
             Step::Read(mut scan) => {
                 let fetched = fetch(&logs[scan.partition as usize], scan.next_fetch());
                 bytes += fetched.len();
-                assert_eq!(scan.add(&fetched.into(), filter, &Schemas::None, &|| true), None);
+                assert_eq!(scan.add(&fetched.into(), filter, &Schemas::None, &Budget::default(), &|| true), None);
                 merge.put(scan);
             }
         }
@@ -104,46 +108,11 @@ fn damaged_batches_end_no_search_and_never_make_it_loop() {
         for _ in 0..100 {
             if let Some(Step::Read(mut scan)) = merge.step() {
                 scan.next_fetch();
-                scan.add(&damaged.clone().into(), &text_filter(Some("needle")), &schemas, &|| true);
+                scan.add(&damaged.clone().into(), &text_filter(Some("needle")), &schemas, &Budget::default(), &|| true);
                 merge.put(scan);
             }
         }
         assert!(merge.is_done(), "{damaged:?}");
-    }
-}
-
-#[test]
-fn conditions_on_json_fields() {
-    let json = r#"{"id": 9007199254740993, "total": 12.50, "a.b": true, "note": null, "long": "42", "url": "a\/b",
-        "customer": {"name": "J\u00fcrgen", "tags": ["new", "vip"]}, "items": [{"sku": "x-1"}, {"sku": "y-2"}]}"#;
-    let holding = "id=9007199254740993|total = 12.5|total>12|total<=12.5|a.b=true|note=null|note|long=42|long>9|url=a/b|\
-        $.customer.name == \"Jürgen\"|customer|customer.tags=vip|items.sku=y-2|items[0].sku=x-1|items.1|id!=x|total!=3";
-    let failing = "id=9007199254740992|total>12.5|total=\"12.5\"|a=true|name=Jürgen|customer=vip|items[0].sku=y-2|\
-        items.2|absent|absent!=1|note>0|customer.nam|id.x";
-    for (conditions, expected) in [(holding, true), (failing, false)] {
-        for text in conditions.split('|') {
-            let condition = Condition::parse(text).unwrap();
-            assert_eq!(condition.holds_in(json.as_bytes()), expected, "{text}");
-            assert!(!expected || json.contains(condition.word()), "{text}");
-        }
-    }
-    assert!(Condition::parse(" = 1").is_none());
-    assert!(Condition::any_field_equals("vip").holds_in(json.as_bytes()));
-    assert!(!Condition::any_field_equals("1").holds_in("[".repeat(100_000).as_bytes()));
-}
-
-#[test]
-fn no_condition_and_no_document_causes_a_panic() {
-    let mut random = seeded();
-    let pieces =
-        ["a", "ü", ".", "=", "!", "<", ">", "\"", "[", "]", "{", "}", ":", ",", "0", "1e999", "-", " ", "$", "\"a\":"];
-    let mut text =
-        || String::from_iter((0..random.random_range(0..10)).map(|_| pieces[random.random_range(0..pieces.len())]));
-    for _ in 0..5000 {
-        if let Some(condition) = Condition::parse(&text()) {
-            condition.word();
-            condition.holds_in(text().as_bytes());
-        }
     }
 }
 
@@ -172,7 +141,9 @@ fn keys_headers_and_text_match_in_their_usual_spellings() {
 fn only_words_that_must_come_from_a_string_spare_the_decoding() {
     let schema =
         r#"{"type":"record","name":"R","fields":[{"name":"state","type":{"type":"enum","symbols":["OPEN"]}}]}"#;
-    for word in ["OPEN", "state", "4711", "-1.5", "2027-01-01T", "ru", "x\":", ""] {
+    assert!(may_generate(schema, &Needle::new("Open", Case::Ignored)));
+    let may_generate = |schema, word| may_generate(schema, &Needle::new(word, Case::Exact));
+    for word in ["x\u{fffd}", "OPEN", "state", "4711", "-1.5", "2027-01-01T", "ru", "x\":", ""] {
         assert!(may_generate(schema, word), "{word}");
     }
     assert!(!may_generate(schema, "order-4711"));
@@ -193,7 +164,16 @@ fn records_have_the_outcome_of_their_own_transaction() {
     let records = [data(0, 1), data(1, 2), marker, data(3, 1), data(4, 3)].concat().into();
     let fetched = Fetched { records, aborted: vec![(0, 1)], last_stable_offset: Offset(4), ..Fetched::default() };
     let mut page = Page::of([0, 1, 3, 4].into());
-    page.add(&fetched, &Schemas::None).unwrap();
+    page.add(&fetched, &Schemas::None, &Columns::default(), &Budget::default()).unwrap();
     let outcomes = Vec::from_iter(page.records.iter().map(|(_, record)| record["outcome"].as_str().unwrap()));
     assert_eq!(outcomes, ["aborted", "committed", "committed", "pending"]);
+}
+
+#[test]
+fn a_search_that_is_late_stops_inside_a_large_batch() {
+    let mut batch = BatchBuilder::new(Offset(0));
+    (0..4).for_each(|_| batch.append(TimestampMs(1), None, Some(&vec![b'x'; 600_000]), &[]));
+    let batch = batch.build();
+    let (matches, bytes) = search(&[vec![batch.clone()]], &text_filter(Some("x")));
+    assert_eq!((matches.len(), bytes), (4, 2 * batch.len()));
 }

@@ -1,8 +1,9 @@
-//! The changes that `corelog.console.allow.changes` allows. Each is made with Kafka requests of the user.
+//! The changes that `corelog.console.allow.changes` allows. Each is made with the user's permissions.
 
 use super::form::Form;
 use super::{
-    Caller, Error, Result, acls, configs, groups, offset_reset, produce, quotas, reassignments, topic_changes, users,
+    Caller, Error, Result, acls, configs, groups, offset_reset, produce, quotas, reassignments, registration,
+    topic_changes, users,
 };
 use corelog_protocol::Str;
 use serde_json::{Value, json};
@@ -20,6 +21,7 @@ pub(super) async fn apply(caller: &Caller<'_>, endpoint: &str, body: &[u8]) -> R
         "add-partitions" => topic_changes::add_partitions(caller, form).await?,
         "delete-records" => topic_changes::delete_records(caller, form).await?,
         "produce" => return produce::send(caller, form).await,
+        "register-schema" => return registration::register(caller, form).await,
         "alter-config" => configs::alter(caller, form).await?,
         "reset-offsets" => offset_reset::apply(caller, form).await?,
         "delete-group" => groups::delete(caller, form).await?,

@@ -2,7 +2,7 @@
 
 use super::changes::outcome;
 use super::form::Form;
-use super::{Caller, Error, Result};
+use super::{Caller, Error, Result, own_topics};
 use corelog_base::BrokerId;
 use corelog_config::table::{Table, Treatment};
 use corelog_protocol::ApiKey;
@@ -72,7 +72,11 @@ pub(super) async fn describe(caller: &Caller<'_>, kind: Resource, name: &str) ->
 
 pub(super) async fn alter(caller: &Caller<'_>, form: &Form) -> Result<()> {
     let (name, key): (String, String) = (form.get("name")?, form.get("key")?);
-    set(caller, form.get("type")?, &name, &[(&key, form.text("value"))]).await
+    let (kind, value) = (form.get("type")?, form.text("value"));
+    if kind == Resource::Topic {
+        own_topics::check_config(&name, &key, value)?;
+    }
+    set(caller, kind, &name, &[(&key, value)]).await
 }
 
 /// Without a value, a key goes back to its default.

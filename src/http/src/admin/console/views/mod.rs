@@ -11,11 +11,13 @@ mod members;
 mod mqtt;
 mod offset_reset;
 mod overview;
+mod own_topics;
 mod produce;
 mod quorum;
 mod quotas;
 mod reassignments;
 mod records;
+mod registration;
 mod schemas;
 mod search;
 mod topic_changes;
@@ -36,12 +38,15 @@ pub(super) async fn route(caller: &Caller<'_>, endpoint: &str, head: &Head, body
         _ if caller.node.is_controller() => {
             return Err(Error::not_found("This node is a controller. Open the console of a broker."));
         }
-        "check-schema" if head.is_post => schemas::check(caller, body).await?,
+        "check-schema" if head.is_post => registration::check(caller, &form::Form::parse(body)?).await?,
         _ if head.is_post => changes::apply(caller, endpoint, body).await?,
         "topics" => topics::list(caller).await,
         "topic" => topics::describe(caller, &name()?).await?,
+        "topic-kind" => json!({ "internal": own_topics::is_own(&name()?) }),
         "records" => records::list(caller, head).await?,
         "record" => return records::download(caller, head).await,
+        "whole-record" => return records::whole(caller, head).await,
+        "columns" => json!({ "columns": records::columns(head)?.titles() }),
         "search" => search::advance(caller, head).await?,
         "groups" => groups::list(caller, filter()?, head.optional("topic")?).await?,
         "reset-preview" => offset_reset::preview(caller, head).await?,

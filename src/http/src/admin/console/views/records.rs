@@ -1,8 +1,11 @@
-//! The records of one partition by offset, and one whole key or value.
+//! The records of one partition by offset, and one whole record, key or value.
 
-use super::{Caller, Content, Error, Head, Result};
+use super::{Caller, Content, Head, Result};
+use crate::admin::console::JSON;
 use crate::admin::console::partitions::{EARLIEST, LATEST};
-use crate::admin::console::records::{Page, Part, RECORDS_PER_PAGE, Reader, Schemas, whole_part};
+use crate::admin::console::records::{
+    Columns, Page, Part, RECORDS_PER_PAGE, Reader, Schemas, describe_whole, whole_part,
+};
 use serde_json::{Value, json};
 
 /// One page: from `offset` or `time`, or the offsets `before` one, or the newest.
@@ -23,10 +26,11 @@ pub(super) async fn list(caller: &Caller<'_>, head: &Head) -> Result<Value> {
             (before - RECORDS_PER_PAGE as i64).max(start)..before
         }
     };
-    let (from, schemas) = (range.start, Schemas::of_topic(caller, &name).await);
-    let page = reader.fill(Page::new(range, RECORDS_PER_PAGE), schemas.as_ref().unwrap_or(&Schemas::None)).await?;
+    let (from, columns, schemas) = (range.start, columns(head)?, Schemas::of_topic(caller, &name).await);
+    let page =
+        reader.fill(Page::new(range, RECORDS_PER_PAGE), schemas.as_ref().unwrap_or(&Schemas::None), &columns).await?;
     let [start, end, from, next] = [start, end, from, page.remaining.start].map(|offset| offset.to_string());
-    let mut view = json!({ "start": start, "end": end, "from": from, "next": next });
+    let mut view = json!({ "start": start, "end": end, "from": from, "next": next, "columns": columns.titles() });
     view["records"] = page.records.into_iter().map(|(_, record)| record).collect();
     view["warnings"] = schemas.err().map(|error| error.message).into_iter().collect();
     Ok(view)
@@ -42,13 +46,20 @@ pub(super) async fn download(caller: &Caller<'_>, head: &Head) -> Result<Content
         true => Schemas::of_topic(caller, &name).await?,
         false => Schemas::None,
     };
-    let missing = || Error::not_found(format!("There is no readable record at offset {offset}."));
-    // A fetch at the end would wait for a record.
-    if offset == reader.offset_at(LATEST).await? {
-        return Err(missing());
-    }
-    let _turn = caller.console.reading.lock().await;
-    let fetched = reader.fetch_batches(offset).await?;
-    let bytes = caller.isolate(move || whole_part(&fetched, offset, part, &schemas)).await?.ok_or_else(missing)?;
+    let bytes = reader.with_record(offset, move |_, record| Ok(whole_part(record, part, &schemas))).await?;
     Ok(Content::Bytes("application/octet-stream", caller.console.memory.hold(bytes)?))
+}
+
+/// One record of a list with nothing cut off, for saving it.
+pub(super) async fn whole(caller: &Caller<'_>, head: &Head) -> Result<Content> {
+    let topic = Reader::topic(caller, &head.required::<String>("name")?)?;
+    let (reader, offset) = (Reader::new(caller, &topic, head.required("partition")?)?, head.required("offset")?);
+    let (columns, schemas) = (columns(head)?, Schemas::of_topic(caller, &topic.name).await?);
+    let share = caller.console.memory.0.clone();
+    let view = reader.with_record(offset, move |header, it| describe_whole(header, it, &schemas, &columns, &share));
+    Ok(Content::Bytes(JSON, caller.console.memory.hold(view.await?)?))
+}
+
+pub(super) fn columns(head: &Head) -> Result<Columns> {
+    Columns::parse(&head.optional::<String>("columns")?.unwrap_or_default())
 }

@@ -1,10 +1,9 @@
-//! The registry's subjects and versions, and whether a schema is compatible with them. Nothing here changes them.
+//! The registry's subjects and versions, and the compatibility between two versions. Nothing here changes them.
 
-use super::form::Form;
 use super::{Caller, Error, Head, Result, filtered_list};
 use crate::admin::console::records::registry_image;
 use corelog_registry::access::may_read_subject;
-use corelog_registry::{Image, Options, Query, Subject, Version, names};
+use corelog_registry::{Image, Subject, Version, names};
 use corelog_schema::{Level, Policy, incompatibilities};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -68,24 +67,8 @@ pub(super) async fn describe(caller: &Caller<'_>, head: &Head) -> Result<Value> 
     caller.isolate(render).await?
 }
 
-/// The registry's verdict on the field `schema` as the subject's next version.
-pub(super) async fn check(caller: &Caller<'_>, body: &[u8]) -> Result<Value> {
-    let form = Form::parse(body)?;
-    let (name, text): (String, String) = (form.get("name")?, form.get("schema")?);
-    let image = readable(caller, &name).await?;
-    let latest = image.subject(&name).and_then(newest).ok_or_else(|| missing(&name))?;
-    let request =
-        json!({ "schema": text, "schemaType": latest.schema.schema_type(), "references": references(&name, latest) });
-    let request = serde_json::from_value(request).map_err(|why| Error::invalid(why.to_string()))?;
-    let query = Query::Compatibility { subject: name, number: None, request, verbose: true };
-    let user = corelog_registry::Caller::new(caller.node, caller.peer, caller.principal());
-    let verdict = caller.console.admin.registry.query(user, query, Options::default()).await;
-    let verdict = verdict.map_err(|why| Error::invalid(why.message))?;
-    serde_json::from_slice(&verdict).map_err(|why| Error::unavailable(why.to_string()))
-}
-
 /// The permission is checked first, so that a denial does not reveal whether the subject exists.
-async fn readable(caller: &Caller<'_>, subject: &str) -> Result<Arc<Image>> {
+pub(super) async fn readable(caller: &Caller<'_>, subject: &str) -> Result<Arc<Image>> {
     if !may_read_subject(&caller.permissions, subject) {
         return Err(Error::forbidden(format!("{} may not read the subject {subject}.", caller.principal())));
     }
@@ -97,12 +80,12 @@ fn missing(subject: &str) -> Error {
 }
 
 /// A soft-deleted one if there is no other.
-fn newest(subject: &Subject) -> Option<&Version> {
+pub(super) fn newest(subject: &Subject) -> Option<&Version> {
     subject.latest().or_else(|| subject.versions().next_back())
 }
 
 /// Their subjects are in the context of `subject`, unless they name another.
-fn references(subject: &str, version: &Version) -> Value {
+pub(super) fn references(subject: &str, version: &Version) -> Value {
     let (context, references) = (names::split(subject).0, version.schema.references().iter());
     references
         .map(|it| json!({ "name": it.name, "subject": names::qualify(context, &it.subject), "version": it.version }))

@@ -1,5 +1,6 @@
 //! The records of all partitions in one list, and searching them. The page asks again for as long as it wants more.
 
+use super::records::columns;
 use super::{Caller, Error, Head, Result};
 use crate::admin::console::records::{Filter, Query, Reader, Search};
 use corelog_ring::process;
@@ -11,7 +12,9 @@ pub(super) async fn advance(caller: &Caller<'_>, head: &Head) -> Result<Value> {
     let topic = Reader::topic(caller, &head.required::<String>("name")?)?;
     let (searches, wants_newer) = (&caller.console.searches, head.optional("newer")?.unwrap_or(false));
     let (id, mut search) = match head.optional("id")? {
-        None => (new_id(), Search::start(caller, &topic, head.optional("partition")?, filter(head)?).await?),
+        None => {
+            (new_id(), Search::start(caller, &topic, head.optional("partition")?, filter(head)?, columns(head)?).await?)
+        }
         Some(id) => {
             let search = searches.borrow_mut().take(id, &caller.principal()).filter(|it| it.topic_id == topic.id);
             (id, search.ok_or(Error::new(StatusCode::GONE, "This list has expired. Search again."))?)
@@ -39,5 +42,6 @@ fn filter(head: &Head) -> Result<Filter> {
         field: text("field")?,
         from_ms: head.optional("from")?,
         until_ms: head.optional("until")?,
+        ignores_case: head.optional("ignore_case")?.unwrap_or(false),
     })
 }

@@ -2,20 +2,19 @@
 
 use super::changes::outcome;
 use super::form::Form;
-use super::{Caller, Error, Result};
+use super::{Caller, Error, Result, own_topics};
 use crate::admin::console::caller::CHANGE_TIMEOUT_MS;
 use crate::admin::console::partitions::leader_of;
 use corelog_base::local::join_all;
-use corelog_base::topic::{Service, is_internal};
 use corelog_base::{BrokerId, ErrorCode};
 use corelog_metadata::image::TopicImage;
-use corelog_protocol::ApiKey;
 use corelog_protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
-use corelog_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use corelog_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use corelog_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
 use corelog_protocol::messages::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use corelog_protocol::{ApiKey, Str};
 use corelog_security::acl::Operation;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +24,8 @@ const HIGH_WATERMARK: i64 = -1;
 
 pub(super) async fn create(caller: &Caller<'_>, form: &Form) -> Result<()> {
     let topic = CreatableTopic {
-        name: form.get::<String>("name")?.into(),
+        name: application_name(form, "create")?,
+        configs: settings(form.text("configs").unwrap_or_default())?,
         num_partitions: form.optional("partitions")?.unwrap_or(BROKER_DEFAULT.into()),
         replication_factor: form.optional("replicas")?.unwrap_or(BROKER_DEFAULT.into()),
         ..Default::default()
@@ -34,8 +34,29 @@ pub(super) async fn create(caller: &Caller<'_>, form: &Form) -> Result<()> {
     outcome("create the topic", caller.send(&request).await?.topics.pop().map(|it| (it.error_code, it.error_message)))
 }
 
+/// One `key=value` a line. The controller validates them.
+fn settings(text: &str) -> Result<Vec<CreatableTopicConfig>> {
+    let mut settings = BTreeMap::new();
+    for line in text.lines().filter(|line| !line.trim().is_empty()) {
+        let invalid = || Error::invalid(format!("Write the setting \"{line}\" as key=value."));
+        let (key, value) = line.split_once('=').ok_or_else(invalid)?;
+        if settings.insert(key.trim(), value.trim()).is_some() {
+            return Err(Error::invalid(format!("{} is set twice.", key.trim())));
+        }
+    }
+    Ok(settings
+        .into_iter()
+        .map(|(key, value)| CreatableTopicConfig { name: key.into(), value: Some(value.into()) })
+        .collect())
+}
+
+fn application_name(form: &Form, action: &str) -> Result<Str> {
+    let name: String = form.get("name")?;
+    own_topics::refuse(action, &name).map(|()| name.into())
+}
+
 pub(super) async fn delete(caller: &Caller<'_>, form: &Form) -> Result<()> {
-    let topics = vec![DeleteTopicState { name: Some(form.get::<String>("name")?.into()), ..Default::default() }];
+    let topics = vec![DeleteTopicState { name: Some(application_name(form, "delete")?), ..Default::default() }];
     let request = DeleteTopicsRequest { topics, timeout_ms: CHANGE_TIMEOUT_MS, ..Default::default() };
     outcome(
         "delete the topic",
@@ -44,7 +65,7 @@ pub(super) async fn delete(caller: &Caller<'_>, form: &Form) -> Result<()> {
 }
 
 pub(super) async fn add_partitions(caller: &Caller<'_>, form: &Form) -> Result<()> {
-    let name = form.get::<String>("name")?.into();
+    let name = application_name(form, "add partitions to")?;
     let topics = vec![CreatePartitionsTopic { name, count: form.get("partitions")?, assignments: None }];
     let request = CreatePartitionsRequest { topics, timeout_ms: CHANGE_TIMEOUT_MS, validate_only: false };
     outcome("add partitions", caller.send(&request).await?.results.pop().map(|it| (it.error_code, it.error_message)))
@@ -59,9 +80,7 @@ pub(super) fn application_topic(
 ) -> Result<Arc<TopicImage>> {
     let name = &form.get::<String>("name")?;
     let topic = caller.topic(api_key, operation, name)?;
-    if is_internal(name) || Service::of_topic(name).is_some() {
-        return Err(Error::invalid(format!("Only the brokers may change the records of {name}.")));
-    }
+    own_topics::refuse("change the records of", name)?;
     Ok(topic)
 }
 

@@ -1,9 +1,8 @@
 //! Topics and their partitions. The page computes rates from the counters of two responses.
 
-use super::{Caller, Result, exact};
+use super::{Caller, Result, exact, own_topics};
 use crate::admin::console::partitions::{Detail, PartitionState, Survey};
 use corelog_base::BrokerId;
-use corelog_base::topic::is_internal;
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::ApiKey;
 use corelog_security::acl::Operation;
@@ -56,7 +55,7 @@ fn summary(topic: &TopicImage, survey: &Survey) -> Value {
     let partitions = || topic.partitions.values();
     json!({
         "name": *topic.name,
-        "internal": is_internal(&topic.name),
+        "internal": own_topics::is_own(&topic.name),
         "partitions": states.len(),
         "replicas": partitions().map(|it| it.replicas.len()).min(),
         "offline": partitions().filter(|it| it.leader == BrokerId::NONE).count(),
