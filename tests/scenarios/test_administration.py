@@ -36,7 +36,7 @@ def tour(directory):
     topics.write_text(json.dumps({"version": 1, "topics": [{"topic": TOPIC}]}))
     yield (TOOLS + "TopicCommand", ["--create", "--topic", TOPIC, "--partitions", "2"]), [f"Created topic {TOPIC}"]
     yield (TOOLS + "BrokerApiVersionsCommand", []), [r"\(id: 1 rack: null isFenced: false\)", r"DescribeQuorum\(55\): 0 to 2", r"Produce\(0\): 0 to 13"]
-    yield (TOOLS + "FeatureCommand", ["describe"]), [r"metadata.version\s+SupportedMinVersion: 3.3-IV3\s+SupportedMaxVersion: 4.4-IV2\s+FinalizedVersionLevel: 4.3-IV0"]
+    yield (TOOLS + "FeatureCommand", ["describe"]), [r"metadata.version\s+SupportedMinVersion: 3.3-IV3\s+SupportedMaxVersion: UNKNOWN 33\s+FinalizedVersionLevel: 4.3-IV0"]
     yield (TOOLS + "FeatureCommand", ["downgrade", "--feature", "metadata.version=29", "--dry-run"]), ["Can ?not downgrade metadata.version to 29"]
     yield (TOOLS + "MetadataQuorumCommand", ["describe", "--status"]), [r"LeaderId:\s+1", r"CurrentVoters:\s+\[.*1", r"CurrentObservers:\s+\[\]"]
     yield (TOOLS + "MetadataQuorumCommand", ["describe", "--replication"]), [r"NodeId\s+.*Status", r"1\s+.*Leader"]

@@ -43,6 +43,20 @@ def server(broker):
     return flag
 
 
+#: What the tools of Kafka 4.3 have no name for.
+NEWER_NAMES = {
+    "UNKNOWN(93): 0": "StreamsGroupTopologyDescriptionUpdate(93): 0 [usable: 0]",
+    "UNKNOWN(94): 0": "UnregisterController(94): 0 [usable: 0]",
+    "UNKNOWN 33": "4.4-IV2   ",
+}
+
+
+def with_newer_names(text):
+    for unknown, name in NEWER_NAMES.items():
+        text = text.replace(unknown, name)
+    return text
+
+
 def compare(kafka, server, name, argv, unordered=False, errors=False):
     """That both print the same; returns how long they took."""
     theirs = kafka.run(name, *server, *argv)
@@ -50,7 +64,7 @@ def compare(kafka, server, name, argv, unordered=False, errors=False):
     shape = (lambda text: sorted(text.splitlines())) if unordered else (lambda text: text)
     line = f"{name} {' '.join(argv)}"
     assert mine.code == theirs.code, (line, mine, theirs)
-    assert shape(mine.out) == shape(theirs.out), (line, mine.err)
+    assert shape(mine.out) == shape(with_newer_names(theirs.out)), (line, mine.err)
     if errors:
         assert mine.err.strip() == theirs.err.strip(), line
     return line, theirs.ms, mine.ms
