@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 
 NOTICES = ROOT / "scripts/packaging/notices.py"
 #: These only select a version or a feature for another crate; Cargo.toml says why.
-SELECTORS = {"idna_adapter", "logos", "reqwest"}
+SELECTORS = {"idna_adapter", "reqwest"}
 
 
 def test_the_notices_cover_all_linked_crates(tmp_path):

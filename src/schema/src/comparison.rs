@@ -106,7 +106,8 @@ pub(crate) struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    pub fn run(rules: &'a dyn PairRules, direction: Direction) -> Vec<Finding> {
+    /// Adds its steps to `work`.
+    pub fn run(rules: &'a dyn PairRules, direction: Direction, work: &mut usize) -> Vec<Finding> {
         let (root, path) = rules.root();
         let mut comparison = Self {
             rules,
@@ -122,11 +123,12 @@ impl<'a> Comparison<'a> {
             queued: HashSet::new(),
             findings: Vec::new(),
         };
-        if comparison.accepts(root) && !comparison.steps.is_exhausted() {
-            return Vec::new();
+        let is_compatible = comparison.accepts(root) && !comparison.steps.is_exhausted();
+        if !is_compatible {
+            comparison.explain(root);
         }
-        comparison.explain(root);
-        if comparison.findings.is_empty() {
+        *work += COMPARISON_STEPS_MAX - comparison.steps.left();
+        if !is_compatible && comparison.findings.is_empty() {
             comparison.findings.push(Finding {
                 rule: "TOO_COMPLEX",
                 path: format!("{path}/"),

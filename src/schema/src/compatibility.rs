@@ -93,17 +93,30 @@ impl Policy {
 
 /// What keeps `new` from following `old`, in the directions of `level`. Empty if they are compatible.
 pub fn incompatibilities(new: &Schema, old: &Schema, level: Level, policy: Policy) -> Vec<Finding> {
+    counted_incompatibilities(new, old, level, policy, &mut 0)
+}
+
+/// As [`incompatibilities`], and adds the steps of the comparison to `work`.
+pub fn counted_incompatibilities(
+    new: &Schema,
+    old: &Schema,
+    level: Level,
+    policy: Policy,
+    work: &mut usize,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     for &direction in level.directions() {
         let (reader, writer) = direction.choose((new, old), (old, new));
         findings.extend(match (&reader.model, &writer.model) {
-            (Model::Avro(reader), Model::Avro(writer)) => Comparison::run(&avro::Rules { reader, writer }, direction),
+            (Model::Avro(reader), Model::Avro(writer)) => {
+                Comparison::run(&avro::Rules { reader, writer }, direction, work)
+            }
             (Model::Json(reader), Model::Json(writer)) => {
                 let is_lenient = policy == Policy::Lenient;
-                Comparison::run(&json_schema::Rules { reader, writer, is_lenient }, direction)
+                Comparison::run(&json_schema::Rules { reader, writer, is_lenient }, direction, work)
             }
             (Model::Protobuf(reader), Model::Protobuf(writer)) => {
-                Comparison::run(&protobuf::Rules { reader, writer }, direction)
+                Comparison::run(&protobuf::Rules { reader, writer }, direction, work)
             }
             _ => {
                 return vec![Finding {

@@ -1,6 +1,9 @@
 //! Why a schema or a record is refused.
 
-use crate::limits::{DEPTH_MAX, EXPANDED_BYTES_MAX, JSON_BYTES_MAX, NODES_MAX, PROTO_DECLARATIONS_MAX};
+use crate::limits::{
+    DEPTH_MAX, EXPANDED_BYTES_MAX, JSON_BYTES_MAX, NODES_MAX, PROTO_DECLARATIONS_MAX, PROTO_DEPTH_MAX,
+    PROTO_LOOKUP_STEPS_MAX, PROTO_NAME_BYTES_MAX, PROTO_RECORD_DEPTH_MAX,
+};
 use std::fmt::{self, Display};
 
 /// The start of a message that quotes a user's text.
@@ -44,6 +47,18 @@ impl SchemaError {
         Self::TooLarge(format!("the schema and its imports have more than {PROTO_DECLARATIONS_MAX} declarations"))
     }
 
+    pub(crate) fn deep_proto() -> Self {
+        Self::TooLarge(format!("the schema nests deeper than {PROTO_DEPTH_MAX} levels"))
+    }
+
+    pub(crate) fn long_proto_name() -> Self {
+        Self::TooLarge(format!("a full name is longer than {PROTO_NAME_BYTES_MAX} bytes"))
+    }
+
+    pub(crate) fn too_many_lookups() -> Self {
+        Self::TooLarge(format!("resolving the schema's names takes more than {PROTO_LOOKUP_STEPS_MAX} steps"))
+    }
+
     /// Says where the error is.
     pub(crate) fn within(self, place: impl Display) -> Self {
         match self {
@@ -83,6 +98,10 @@ impl RecordError {
 
     pub(crate) fn too_deep() -> Self {
         Self::fatal(format_args!("the record nests deeper than {DEPTH_MAX} levels"))
+    }
+
+    pub(crate) fn deep_message() -> Self {
+        Self::fatal(format_args!("the message nests deeper than {PROTO_RECORD_DEPTH_MAX} levels"))
     }
 
     pub(crate) fn too_large() -> Self {

@@ -19,7 +19,8 @@ mod tests;
 pub mod wire;
 
 pub use comparison::Finding;
-pub use compatibility::{Level, Policy, incompatibilities};
+pub use compatibility::{Level, Policy, counted_incompatibilities, incompatibilities};
 pub use error::{RecordError, SchemaError};
 pub use format::{Format, JsonStyle, Reference, Strictness};
+pub use protobuf::ImportCache;
 pub use schema::{Difference, Schema};

@@ -15,6 +15,10 @@ pub(crate) const JSON_VALUES_MAX: usize = 1_000_000;
 pub(crate) const NODES_MAX: usize = 200_000;
 /// The statements, list items and option values of a Protobuf schema, with those of the imports.
 pub(crate) const PROTO_DECLARATIONS_MAX: usize = 25_000;
+/// A full name in a Protobuf schema.
+pub(crate) const PROTO_NAME_BYTES_MAX: usize = 512;
+/// The steps of looking up the names of a Protobuf file, or of its imports, in their scopes.
+pub(crate) const PROTO_LOOKUP_STEPS_MAX: usize = 1_000_000;
 /// Nested brackets in a Protobuf schema.
 pub(crate) const PROTO_DEPTH_MAX: usize = 40;
 /// Nested messages in a Protobuf record.
@@ -43,6 +47,10 @@ impl Budget {
     pub fn spend(&mut self, amount: usize) -> bool {
         self.0 = self.0.and_then(|left| left.checked_sub(amount));
         self.0.is_some()
+    }
+
+    pub fn left(&self) -> usize {
+        self.0.unwrap_or(0)
     }
 
     pub fn is_exhausted(&self) -> bool {

@@ -5,13 +5,13 @@ use crate::error::{RecordError, SchemaError};
 use crate::format::{Format, JsonStyle, Reference, Strictness, Texts};
 use crate::json::{Json, Spelling};
 use crate::json_schema::JsonSchema;
-use crate::limits::{JSON_BYTES_MAX, JSON_VALUES_MAX, REFERENCES_MAX, TEXT_BYTES_MAX};
-use crate::protobuf::Protobuf;
+use crate::limits::{BYTES_PER_STEP, JSON_BYTES_MAX, REFERENCES_MAX, TEXT_BYTES_MAX};
+use crate::protobuf::{ImportCache, Protobuf};
 use crate::wire::{Framed, Payload};
 use std::collections::HashSet;
 
-/// A parsed JSON value, with the spare capacity of its array or object.
-const JSON_VALUE_BYTES: usize = 96;
+/// The index of a Protobuf record and the keys of its maps take at most so many times its size.
+const PROTO_DECODING_FACTOR: usize = 8;
 
 /// Takes many times the memory of its text.
 #[derive(Debug)]
@@ -44,10 +44,25 @@ impl Schema {
         references: &[Reference<'_>],
         strictness: Strictness,
     ) -> Result<Self, SchemaError> {
+        Self::parse_counted(format, text, references, strictness, &ImportCache::default(), &mut 0)
+    }
+
+    /// As [`Self::parse`], and adds its steps to `work`: about one for each byte that is not in `imports` already.
+    pub fn parse_counted(
+        format: Format,
+        text: &str,
+        references: &[Reference<'_>],
+        strictness: Strictness,
+        imports: &ImportCache,
+        work: &mut usize,
+    ) -> Result<Self, SchemaError> {
         let mut names = HashSet::new();
         let distinct = references.iter().filter(|reference| names.insert(reference.name));
         let references: Vec<_> = distinct.map(|&it| Reference { text: without_bom(it.text), ..it }).collect();
         check_size(text, &references)?;
+        let referenced: usize = references.iter().map(|it| it.name.len() + it.text.len()).sum();
+        *work +=
+            text.len() + references.len() + referenced / if format == Format::Protobuf { BYTES_PER_STEP } else { 1 };
         let text = without_bom(text);
         if text.trim().is_empty() {
             return Err(SchemaError::invalid("the schema is empty"));
@@ -57,10 +72,11 @@ impl Schema {
             Format::Json => {
                 JsonSchema::parse(text, &references, strictness).map(|(it, texts)| (Model::Json(it), texts))
             }
-            Format::Protobuf => {
-                Protobuf::parse(text, &references, strictness).map(|(it, texts)| (Model::Protobuf(it), texts))
-            }
+            Format::Protobuf => Protobuf::parse(text, &references, strictness, imports, work)
+                .map(|(it, texts)| (Model::Protobuf(it), texts)),
         }?;
+        // Qualified names can make it much longer than its text.
+        *work += texts.identity.len() / 8;
         if strictness == Strictness::Strict {
             // What is stored must be readable again.
             check_size(&texts.stored, &references)?;
@@ -111,12 +127,27 @@ impl Schema {
         }
     }
 
-    /// The name that they give to one record.
+    /// The name that the record name strategies give to one record.
     pub fn record_name(&self, framed: &Framed<'_>) -> Option<String> {
         match &self.model {
             Model::Avro(avro) => avro.record_name(framed.body()),
             Model::Json(schema) => schema.title.clone(),
             Model::Protobuf(protobuf) => protobuf.message_name(&framed.indexes_and_body().ok()?.0),
+        }
+    }
+
+    /// The fields or properties of the top-level record, object or messages.
+    pub fn field_names(&self) -> Vec<String> {
+        if let Model::Protobuf(protobuf) = &self.model {
+            return protobuf.field_names();
+        }
+        let Ok(Json::Object(root)) = Json::parse(self.text()) else { return Vec::new() };
+        match root.get(if self.format() == Format::Avro { "fields" } else { "properties" }) {
+            Some(Json::Array(fields)) => {
+                fields.iter().filter_map(|it| Some(it.as_object()?.text("name")?.to_owned())).collect()
+            }
+            Some(Json::Object(properties)) => properties.members().iter().map(|(name, _)| name.clone()).collect(),
+            _ => Vec::new(),
         }
     }
 
@@ -138,13 +169,9 @@ impl Schema {
         match &self.model {
             // It is printed as it is read.
             Model::Avro(_) => 0,
-            Model::Json(_) => {
-                let values = framed.body().iter().filter(|byte| matches!(byte, b',' | b':' | b'[' | b'{')).count();
-                framed.body().len() + values.min(JSON_VALUES_MAX) * JSON_VALUE_BYTES
-            }
-            Model::Protobuf(protobuf) => {
-                framed.indexes_and_body().ok().and_then(|(at, body)| protobuf.decoding_bytes(&at, body)).unwrap_or(0)
-            }
+            // One string at a time.
+            Model::Json(_) => 2 * framed.body().len(),
+            Model::Protobuf(_) => PROTO_DECODING_FACTOR * framed.body().len(),
         }
     }
 
@@ -154,7 +181,7 @@ impl Schema {
             Model::Avro(avro) => avro.decode(framed.body(), style),
             Model::Json(_) => {
                 let text = str::from_utf8(framed.body()).map_err(|_| RecordError::new("the record is not UTF-8"))?;
-                Ok(parse_record(text)?.to_text(Spelling::AS_WRITTEN))
+                Json::compact(record_text(text)?).map_err(RecordError::new)
             }
             Model::Protobuf(protobuf) => {
                 let (indexes, body) = framed.indexes_and_body()?;
@@ -166,14 +193,14 @@ impl Schema {
     /// Checks and encodes one record, which may be in either [`JsonStyle`]. `message` names a Protobuf message other
     /// than the first.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Payload, RecordError> {
-        let value = parse_record(json)?;
+        let value = Json::parse(record_text(json)?).map_err(RecordError::new)?;
         match &self.model {
             Model::Avro(avro) => avro.encode(&value).map(Payload::new),
             Model::Json(schema) => {
                 schema.validate(&value)?;
                 Ok(Payload::new(value.to_text(Spelling::AS_WRITTEN).into_bytes()))
             }
-            Model::Protobuf(protobuf) => protobuf.encode(without_bom(json), message),
+            Model::Protobuf(protobuf) => protobuf.encode(&value, message),
         }
     }
 }
@@ -193,11 +220,11 @@ fn check_size(text: &str, references: &[Reference<'_>]) -> Result<(), SchemaErro
     }
 }
 
-fn parse_record(text: &str) -> Result<Json, RecordError> {
+fn record_text(text: &str) -> Result<&str, RecordError> {
     if text.len() > JSON_BYTES_MAX {
         return Err(RecordError::too_large());
     }
-    Json::parse(without_bom(text)).map_err(RecordError::new)
+    Ok(without_bom(text))
 }
 
 /// The text around byte `at`, on one line.

@@ -1,6 +1,6 @@
 //! The JSON parser.
 
-use super::{Json, Object};
+use super::{Json, Object, Spelling, write_name, write_separator};
 use crate::error::SchemaError;
 use crate::limits::{Budget, DEPTH_MAX, JSON_VALUES_MAX};
 
@@ -10,6 +10,14 @@ const EXPONENT_DIGITS_MAX: usize = 9;
 impl Json {
     pub fn parse(text: &str) -> Result<Self, SchemaError> {
         Parser { text, at: 0, values: Budget::new(JSON_VALUES_MAX), allows_comments: false }.document()
+    }
+
+    /// Checks a text and prints it without spaces. It builds no tree, which takes twenty times the memory.
+    pub fn compact(text: &str) -> Result<String, SchemaError> {
+        let mut parser = Parser { text, at: 0, values: Budget::new(JSON_VALUES_MAX), allows_comments: false };
+        let mut out = String::with_capacity(text.len());
+        parser.copy(0, &mut out)?;
+        parser.end(out)
     }
 
     /// Avro's schemas may have the comments of Java.
@@ -29,6 +37,31 @@ struct Parser<'a> {
 impl<'a> Parser<'a> {
     fn document(mut self) -> Result<Json, SchemaError> {
         let value = self.value(0)?;
+        self.end(value)
+    }
+
+    fn copy(&mut self, depth: usize, out: &mut String) -> Result<(), SchemaError> {
+        self.skip_space();
+        let (open, close) = match self.rest().as_bytes().first() {
+            Some(b'[') if depth < DEPTH_MAX && self.values.spend(1) => ('[', "]"),
+            Some(b'{') if depth < DEPTH_MAX && self.values.spend(1) => ('{', "}"),
+            // A scalar, or the error for a limit.
+            _ => return self.value(depth).map(|value| value.write(Spelling::AS_WRITTEN, out)),
+        };
+        out.push(open);
+        self.list(close, |parser| {
+            if open == '{' {
+                write_name(&parser.name()?, out);
+            } else {
+                write_separator(out);
+            }
+            parser.copy(depth + 1, out)
+        })?;
+        out.push_str(close);
+        Ok(())
+    }
+
+    fn end<T>(mut self, value: T) -> Result<T, SchemaError> {
         self.skip_space();
         if self.rest().is_empty() { Ok(value) } else { Err(self.expected("the end of the text")) }
     }
@@ -56,7 +89,7 @@ impl<'a> Parser<'a> {
     fn list<T>(
         &mut self,
         end: &str,
-        item: impl Fn(&mut Self) -> Result<T, SchemaError>,
+        mut item: impl FnMut(&mut Self) -> Result<T, SchemaError>,
     ) -> Result<Vec<T>, SchemaError> {
         self.at += 1;
         let mut items = Vec::new();
@@ -74,10 +107,14 @@ impl<'a> Parser<'a> {
     }
 
     fn member(&mut self, depth: usize) -> Result<(String, Json), SchemaError> {
+        Ok((self.name()?, self.value(depth)?))
+    }
+
+    fn name(&mut self) -> Result<String, SchemaError> {
         self.skip_space();
         let name = self.string()?;
         self.skip_space();
-        if self.take(":") { Ok((name, self.value(depth)?)) } else { Err(self.expected("':'")) }
+        if self.take(":") { Ok(name) } else { Err(self.expected("':'")) }
     }
 
     fn string(&mut self) -> Result<String, SchemaError> {

@@ -1,95 +1,82 @@
-//! Refuses definitions on which `prost-reflect` would panic, or spend time and memory without a bound.
+//! The rules for a new schema. They are fewer than protoc's, because Confluent's registry accepts, and its converters
+//! generate, files that protoc refuses.
 
-use super::{options, qualified};
+use super::encoding::number_bits;
+use super::syntax::*;
 use crate::error::SchemaError;
-use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
-use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 use std::collections::HashSet;
 
-/// Every field keeps copies of its message's and its type's full name.
-pub(super) const NAME_BYTES_MAX: usize = 512;
-/// Of one message or enum. Each field is compared with each range.
+/// Of one message or enum. Each number is compared with each range.
 const RANGES_MAX: usize = 1000;
 
-/// Sees all files of a schema.
-#[derive(Default)]
-pub(super) struct Checker {
-    /// The short name of each extended message, with the number.
-    extensions: HashSet<(String, i32)>,
-    /// A file has its own version of a message like `google.protobuf.FieldOptions`.
-    pub redefines_options: bool,
+pub(super) fn file(file: &File) -> Result<(), SchemaError> {
+    scope(&file.scope, file.is_proto3())
 }
 
-impl Checker {
-    pub fn file(&mut self, file: &FileDescriptorProto) -> Result<(), SchemaError> {
-        full_name("", file.package())?;
-        file.service.iter().try_for_each(|service| full_name(file.package(), service.name()).map(drop))?;
-        self.scope(file.package(), &file.message_type, &file.enum_type, &file.extension)
+fn scope(declared: &Scope, is_proto3: bool) -> Result<(), SchemaError> {
+    for Enum { name, values, reserved, .. } in &declared.enums {
+        if values.is_empty() {
+            return Err(SchemaError::invalid(format_args!("the enum {name} has no values")));
+        }
+        members(name, values.iter().map(|it| (&*it.name, it.number)), reserved.ranges.clone())?;
     }
-
-    fn scope(
-        &mut self,
-        scope: &str,
-        messages: &[DescriptorProto],
-        enums: &[EnumDescriptorProto],
-        extensions: &[FieldDescriptorProto],
-    ) -> Result<(), SchemaError> {
-        for extension in extensions {
-            let (extended, number) = (extension.extendee().rsplit('.').next().unwrap_or_default(), extension.number());
-            full_name("", extension.extendee())?;
-            if !self.extensions.insert((extended.to_owned(), number)) {
-                return Err(SchemaError::invalid(format_args!(
-                    "two extensions of {extended} have the number {number}"
-                )));
+    for message @ Message { name, fields, .. } in &declared.messages {
+        if flag(&message.options, "map_entry") == Some(true) && !message.is_map_entry() {
+            return Err(SchemaError::invalid(format_args!(
+                "the map entry {name} needs the fields key = 1, of an integer type, bool or string, and value = 2"
+            )));
+        }
+        let ranges = message.extension_ranges.iter().map(|(range, _)| range).chain(&message.reserved.ranges);
+        members(name, fields.iter().map(|it| (&*it.name, it.number)), ranges.copied().collect())?;
+        let mut numbers = HashSet::new();
+        for field in fields.iter().filter(|_| !message.is_generated) {
+            let fault =
+                if numbers.insert(field.number) { fault(field, is_proto3) } else { Some("has the number of another") };
+            if let Some(fault) = fault {
+                return Err(SchemaError::invalid(format_args!("the field {name}.{} {fault}", field.name)));
             }
         }
-        for declared in enums {
-            let ranges = declared.reserved_range.iter().map(|it| (it.start(), it.end()));
-            check_ranges(&full_name(scope, declared.name())?, ranges)?;
-        }
-        for message in messages {
-            let name = full_name(scope, message.name())?;
-            self.redefines_options |= scope == "google.protobuf" && name.ends_with("Options");
-            let reserved = message.reserved_range.iter().map(|it| (it.start(), it.end()));
-            let ranges = reserved.chain(message.extension_range.iter().map(|it| (it.start(), it.end())));
-            check_ranges(&name, ranges.map(|(start, end)| (start, end.saturating_sub(1))))?;
-            if options::is_map_entry(message) && !is_valid_map_entry(message) {
-                return Err(SchemaError::invalid(format_args!(
-                    "the map entry {name} needs the fields key = 1, of an integer type, bool or string, and value = 2"
-                )));
-            }
-            self.scope(&name, &message.nested_type, &message.enum_type, &message.extension)?;
-        }
-        Ok(())
+        scope(&message.scope, is_proto3)?;
+    }
+    Ok(())
+}
+
+fn fault(field: &Field, is_proto3: bool) -> Option<&'static str> {
+    let is_default_valid = match (scalar(&field.type_name), &field.default) {
+        (_, None) | (None, Some(Value::Word(_))) | (Some(Type::String | Type::Bytes), Some(Value::Bytes(_))) => true,
+        (Some(scalar), Some(Value::Word(word))) => number_bits(scalar, word).is_some(),
+        _ => false,
+    };
+    match (field.label, field.oneof) {
+        _ if !(1..=FIELD_NUMBER_MAX).contains(&field.number) => Some("needs a number from 1 to 536870911"),
+        _ if !is_default_valid => Some("has a default of another type"),
+        (Some(_), Some(_)) => Some("is in a oneof, and so cannot have a label"),
+        (None, None) if !is_proto3 => Some("needs a label in proto2: optional, repeated or required"),
+        (Some(Label::Required), _) if is_proto3 => Some("cannot be required in proto3"),
+        _ => (field.is_group && is_proto3).then_some("cannot be a group in proto3"),
     }
 }
 
-fn full_name(scope: &str, name: &str) -> Result<String, SchemaError> {
-    match qualified(scope, name) {
-        name if name.len() <= NAME_BYTES_MAX => Ok(name),
-        _ => Err(SchemaError::TooLarge(format!("a full name is longer than {NAME_BYTES_MAX} bytes"))),
-    }
-}
-
-/// The ranges include their ends.
-fn check_ranges(name: &str, ranges: impl Iterator<Item = (i32, i32)>) -> Result<(), SchemaError> {
-    let mut ranges: Vec<_> = ranges.collect();
+fn members<'a>(
+    owner: &str,
+    members: impl Iterator<Item = (&'a str, i32)>,
+    mut ranges: Vec<Range>,
+) -> Result<(), SchemaError> {
     if ranges.len() > RANGES_MAX {
-        return Err(SchemaError::TooLarge(format!("{name} has more than {RANGES_MAX} reserved or extension ranges")));
+        return Err(SchemaError::TooLarge(format!("{owner} has more than {RANGES_MAX} reserved or extension ranges")));
+    }
+    let mut names = HashSet::new();
+    for (name, number) in members {
+        if !names.insert(name) {
+            return Err(SchemaError::invalid(format_args!("the name '{owner}.{name}' is defined twice")));
+        }
+        if ranges.iter().any(|&(first, last)| (first..=last).contains(&number)) {
+            return Err(SchemaError::invalid(format_args!("{owner} uses the reserved number {number}")));
+        }
     }
     ranges.sort_unstable();
     match ranges.windows(2).find(|pair| pair[1].0 <= pair[0].1) {
-        Some(pair) => Err(SchemaError::invalid(format_args!("two ranges of {name} contain the number {}", pair[1].0))),
+        Some(pair) => Err(SchemaError::invalid(format_args!("two ranges of {owner} contain the number {}", pair[1].0))),
         None => Ok(()),
     }
-}
-
-fn is_valid_map_entry(message: &DescriptorProto) -> bool {
-    let [key, value] = &message.field[..] else { return false };
-    let is_single = |field: &FieldDescriptorProto| field.label() != Label::Repeated && field.r#type() != Type::Group;
-    (key.number(), value.number()) == (1, 2)
-        && is_single(key)
-        && is_single(value)
-        && key.type_name.is_none()
-        && !matches!(key.r#type(), Type::Float | Type::Double | Type::Bytes)
 }

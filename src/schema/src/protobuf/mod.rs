@@ -1,76 +1,94 @@
-//! Protobuf. `protox` parses the text, and `prost-reflect` resolves it and converts records.
-//!
-//! Both trust their input: options may nest without a limit, and some invalid definitions cause a panic. So [`source`]
-//! and [`check`] see every file first, and a descriptor is printed as text and then treated as text.
+//! Protobuf. A text or a descriptor becomes a syntax tree, which is linked into a pool of types. The tree gives the
+//! stored text and the descriptor, and the pool serves comparisons and records.
 
 mod built_in;
 mod check;
 mod compare;
 mod descriptor;
+mod encoding;
+mod imports;
 mod link;
+mod normalize;
 mod options;
+mod parse;
+mod pool;
 mod print;
 mod record;
-mod source;
+mod scanner;
+mod syntax;
 
 pub(crate) use compare::Rules;
+pub use imports::ImportCache;
 
-use crate::error::SchemaError;
-use crate::format::{Reference, Strictness, Texts};
+use crate::error::{RecordError, SchemaError};
+use crate::format::{JsonStyle, Reference, Strictness, Texts};
+use crate::json::Json;
+use crate::limits::{Budget, PROTO_DECLARATIONS_MAX, PROTO_LOOKUP_STEPS_MAX};
+use crate::wire::Payload;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use link::{Linked, Linker};
+use options::Options;
+use pool::{Kind, MessageType, Pool};
 use print::Form;
-use prost_reflect::{FileDescriptor, MessageDescriptor};
-use std::collections::HashMap;
+use syntax::{File, qualified};
 
 #[derive(Debug)]
 pub(crate) struct Protobuf {
-    file: FileDescriptor,
+    package: String,
+    pool: Pool,
+    /// The ids of the top-level messages.
+    messages: Vec<usize>,
     /// The file as a FileDescriptorProto.
     encoded: Vec<u8>,
-    /// Those of the imports too.
-    messages: Vec<MessageDescriptor>,
-    /// Indexes of `messages`, by full name.
-    positions: HashMap<String, usize>,
 }
 
 impl Protobuf {
+    /// Adds what its imports and names have cost to `work`.
     pub fn parse(
         text: &str,
         references: &[Reference<'_>],
         strictness: Strictness,
+        cache: &ImportCache,
+        work: &mut usize,
     ) -> Result<(Self, Texts), SchemaError> {
-        let link = |text: &str| Linker::new(references, strictness).link(text);
-        let linked = match descriptor::from_base64(text)? {
-            None => link(text)?,
+        let (budget, is_strict) = (|| Budget::new(PROTO_DECLARATIONS_MAX), strictness == Strictness::Strict);
+        let mut link = |file: &mut File| {
+            let imported = cache.link(&file.imports, references, work)?;
+            let (mut pool, mut steps) = (Pool::over(imported.pool.clone()), Budget::new(PROTO_LOOKUP_STEPS_MAX));
+            let linked = link::add(&mut pool, file, &mut steps);
+            *work += PROTO_LOOKUP_STEPS_MAX - steps.left();
+            linked.map(|linked| (pool, linked, imported.declarations))
+        };
+        let mut file = match descriptor::from_base64(text) {
+            None => parse::file(text, &mut budget())?,
             Some(encoded) => {
-                // Custom options can be read only after the files that define them.
-                let linked = link(&descriptor::to_text(&encoded, None)?)?;
-                let pool = linked.file.parent_pool();
-                if pool.all_extensions().len() == 0 || !linked.has_options {
-                    linked
-                } else {
-                    link(&descriptor::to_text(&encoded, Some(pool))?)?
-                }
+                // Custom options can be read only when their types are linked. The parser then checks the names.
+                let (pool, ..) = link(&mut descriptor::read(&encoded, None, &mut budget())?)?;
+                let file = descriptor::read(&encoded, Some(&pool), &mut budget())?;
+                parse::file(&print::text(&file, Form::Stored)?, &mut budget())?
             }
         };
-        let stored = print::text(&linked.written, Form::Stored)?;
-        // What is stored must be readable again, and is what counts from now on.
-        let is_strict = strictness == Strictness::Strict;
-        let link_printed = |text: &str| link(text).map_err(|error| error.within("the schema cannot be stored as text"));
-        let Linked { written, file, encoded, has_options } =
-            if is_strict && stored != text { link_printed(&stored)? } else { linked };
-        let normalized = match has_options {
-            true => print::text(&descriptor::decode(&encoded, Some(file.parent_pool()))?, Form::Normalized)?,
-            false => print::text(&written, Form::Normalized)?,
-        };
-        if is_strict && normalized != stored {
-            link_printed(&normalized)?;
+        if is_strict {
+            check::file(&file)?;
         }
-        let texts = Texts { stored, identity: normalized.clone(), normalized };
-        let messages: Vec<_> = file.parent_pool().all_messages().collect();
-        let positions = messages.iter().enumerate().map(|(index, it)| (it.full_name().to_owned(), index)).collect();
-        Ok((Self { file, encoded, messages, positions }, texts))
+        let stored = print::text(&file, Form::Stored)?;
+        let (pool, linked, imported_declarations) = link(&mut file)?;
+        if let Some(flaw) = linked.flaw.filter(|_| is_strict) {
+            return Err(flaw);
+        }
+        let (encoded, mut options) = (descriptor::write(&file, &pool), Options::new(&pool));
+        let lost_order = normalize::file(&mut file, &mut options);
+        *work += PROTO_LOOKUP_STEPS_MAX - options.steps.left();
+        if options.steps.is_exhausted() {
+            return Err(SchemaError::too_many_lookups());
+        }
+        let normalized = print::text(&file, Form::Normalized)?;
+        for printed in [&stored, &normalized].into_iter().filter(|_| is_strict) {
+            // What is stored must be readable again, also as an import.
+            parse::file(printed, &mut Budget::new(PROTO_DECLARATIONS_MAX - imported_declarations))
+                .map_err(|error| error.within("the schema cannot be stored as text"))?;
+        }
+        let texts = Texts { stored, identity: normalized.clone() + &lost_order, normalized };
+        Ok((Self { package: file.package, pool, messages: linked.messages, encoded }, texts))
     }
 
     pub fn serialized(&self) -> String {
@@ -78,35 +96,45 @@ impl Protobuf {
     }
 
     pub fn message_names(&self) -> Vec<String> {
-        let own = self.messages.iter().filter(|message| self.defines(message) && !message.is_map_entry());
-        own.map(|message| message.full_name().to_owned()).collect()
+        self.pool.messages.iter().filter(|it| !it.is_map_entry).map(|it| it.full_name.clone()).collect()
+    }
+
+    /// Of the top-level messages.
+    pub fn field_names(&self) -> Vec<String> {
+        self.messages.iter().flat_map(|&id| &self.pool.message(id).fields).map(|field| field.name.clone()).collect()
     }
 
     pub fn message_name(&self, indexes: &[usize]) -> Option<String> {
-        self.message_at(indexes).map(|message| message.full_name().to_owned())
+        self.message_at(indexes).map(|message| message.full_name.clone())
     }
 
-    fn message_at(&self, indexes: &[usize]) -> Option<MessageDescriptor> {
+    pub fn decode(&self, indexes: &[usize], body: &[u8], style: JsonStyle) -> Result<String, RecordError> {
+        let unknown = || RecordError::new(format_args!("the schema has no message with the indexes {indexes:?}"));
+        record::decode(&self.pool, self.message_at(indexes).ok_or_else(unknown)?, body, style)
+    }
+
+    pub fn encode(&self, json: &Json, name: Option<&str>) -> Result<Payload, RecordError> {
+        let unknown = || RecordError::new(format!("the schema has no message {}", name.unwrap_or_default()).trim_end());
+        let find = |name: &str| self.indexes_of(name).or_else(|| self.indexes_of(&qualified(&self.package, name)));
+        let indexes = name.map_or(Some(vec![0]), |name| find(name.trim_start_matches('.'))).ok_or_else(unknown)?;
+        let body = record::encode(&self.pool, self.message_at(&indexes).ok_or_else(unknown)?, json)?;
+        Ok(Payload::of_message(&indexes, body))
+    }
+
+    fn message_at(&self, indexes: &[usize]) -> Option<&MessageType> {
         let (&first, nested) = indexes.split_first()?;
-        nested.iter().try_fold(self.file.messages().nth(first)?, |message, &index| message.child_messages().nth(index))
+        let at = |ids: &[usize], index: usize| Some(self.pool.message(*ids.get(index)?));
+        nested.iter().try_fold(at(&self.messages, first)?, |message, &index| at(&message.nested, index))
     }
 
-    fn defines(&self, message: &MessageDescriptor) -> bool {
-        message.parent_file() == self.file
+    fn indexes_of(&self, full_name: &str) -> Option<Vec<usize>> {
+        let &(Kind::Message(wanted), _) = self.pool.types.get(full_name)? else { return None };
+        let (mut indexes, mut ids) = (Vec::new(), &self.messages);
+        // Ids are given depth first.
+        while let Some(index) = ids.iter().rposition(|&id| id <= wanted) {
+            indexes.push(index);
+            ids = &self.pool.message(ids[index]).nested;
+        }
+        Some(indexes)
     }
-}
-
-/// A field's default `json_name`.
-fn camel_case(name: &str) -> String {
-    let mut words = name.split('_');
-    words.next().unwrap_or_default().to_owned() + &words.map(capitalized).collect::<String>()
-}
-
-fn capitalized(word: &str) -> String {
-    let mut chars = word.chars();
-    chars.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(chars).collect()
-}
-
-fn qualified(scope: &str, name: &str) -> String {
-    if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
 }

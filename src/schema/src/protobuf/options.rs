@@ -1,164 +1,178 @@
-//! Options in their uninterpreted form: names and values as a text has them.
+//! Converts options between their text and their encoding in a descriptor.
 
-use crate::limits::PROTO_DEPTH_MAX;
-use prost_reflect::prost_types::{
-    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
-};
-use std::fmt::Write;
+use super::encoding::{Encoded, Index, Output, Raw, number_bits, number_text};
+use super::link::search;
+use super::pool::{FieldType, Kind, MessageType, Pool};
+use super::syntax::{Setting, Type, Value, short_name};
+use crate::error::RecordError;
+use crate::limits::{BYTES_PER_STEP, Budget, PROTO_DECLARATIONS_MAX, PROTO_DEPTH_MAX, PROTO_LOOKUP_STEPS_MAX};
 
-/// The options that change which definitions are valid, or how records are encoded.
-const ESSENTIAL: [&str; 3] = ["map_entry", "packed", "allow_alias"];
-
-fn is_named(option: &UninterpretedOption, name: &str) -> bool {
-    matches!(&option.name[..], [part] if !part.is_extension && part.name_part == name)
+/// What has the options. Their message in descriptor.proto is named after it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Owner {
+    File,
+    Message,
+    Field,
+    Oneof,
+    ExtensionRange,
+    Enum,
+    EnumValue,
+    Service,
+    Method,
 }
 
-/// Whether the message was generated for a map field, or says that it was.
-pub(super) fn is_map_entry(message: &DescriptorProto) -> bool {
-    let says_so = |option: &UninterpretedOption| is_named(option, "map_entry") && option.identifier_value() == "true";
-    message.options.as_ref().is_some_and(|it| it.map_entry() || it.uninterpreted_option.iter().any(says_so))
+/// For the options of one file.
+pub(super) struct Options<'a> {
+    pub pool: &'a Pool,
+    pub steps: Budget,
+    values: Budget,
 }
 
-/// Each part of an option's name nests a message.
-pub(super) fn are_shallow(file: &mut FileDescriptorProto) -> bool {
-    let mut parts = 0;
-    for_each_list(file, &mut |options| parts = options.iter().map(|option| option.name.len()).fold(parts, usize::max));
-    parts <= PROTO_DEPTH_MAX
-}
-
-pub(super) fn strip(file: &mut FileDescriptorProto, keeps_essential: bool) {
-    for_each_list(file, &mut |options| {
-        options.retain(|option| keeps_essential && ESSENTIAL.iter().any(|name| is_named(option, name)));
-    });
-    if !keeps_essential {
-        file.message_type.iter_mut().for_each(unmark_map_entries);
+impl<'a> Options<'a> {
+    pub fn new(pool: &'a Pool) -> Self {
+        Self { pool, steps: Budget::new(PROTO_LOOKUP_STEPS_MAX), values: Budget::new(8 * PROTO_DECLARATIONS_MAX) }
     }
-}
 
-fn unmark_map_entries(message: &mut DescriptorProto) {
-    message.options = None;
-    message.nested_type.iter_mut().for_each(unmark_map_entries);
-}
+    /// A file that defines such a message itself does not change the standard options.
+    fn message_of(&self, owner: Owner) -> Option<&'a MessageType> {
+        let standard = self.pool.layers().last()?;
+        standard.message_of(standard.kind(&format!("google.protobuf.{owner:?}Options"))?)
+    }
 
-type Visit<'a> = &'a mut dyn FnMut(&mut Vec<UninterpretedOption>);
+    /// `None` if the option is not defined, or the value does not fit it. Confluent accepts both.
+    pub fn encode(&mut self, owner: Owner, scope: &str, setting: &Setting) -> Option<Vec<u8>> {
+        self.encode_path(self.message_of(owner)?, scope, &setting.path, &setting.value)
+    }
 
-/// The `options` of the descriptors have different types with one field name.
-macro_rules! visit_all {
-    ($visit:ident, $elements:expr) => {
-        for element in $elements {
-            element.options.iter_mut().for_each(|options| $visit(&mut options.uninterpreted_option));
+    fn encode_path(
+        &mut self,
+        message: &'a MessageType,
+        scope: &str,
+        path: &[String],
+        value: &Value,
+    ) -> Option<Vec<u8>> {
+        let ((name, rest), pool, mut out) = (path.split_first()?, self.pool, Output::default());
+        let bare = name.trim_matches(['(', ')', '[', ']']);
+        if let Some(packed) = pool.message_at_url(bare).filter(|_| message.full_name == "google.protobuf.Any") {
+            out.bytes(1, bare);
+            out.bytes(2, self.encode_message(packed, scope, value)?);
+            return Some(out.0);
         }
-    };
-}
-
-fn for_each_list(file: &mut FileDescriptorProto, visit: Visit<'_>) {
-    visit_all!(visit, [&mut *file]);
-    visit_all!(visit, &mut file.service);
-    visit_all!(visit, file.service.iter_mut().flat_map(|service| &mut service.method));
-    for_each_list_in_scope(&mut file.message_type, &mut file.enum_type, &mut file.extension, visit);
-}
-
-fn for_each_list_in_scope(
-    messages: &mut [DescriptorProto],
-    enums: &mut [EnumDescriptorProto],
-    extensions: &mut [FieldDescriptorProto],
-    visit: Visit<'_>,
-) {
-    visit_all!(visit, extensions);
-    visit_all!(visit, &mut *enums);
-    visit_all!(visit, enums.iter_mut().flat_map(|declared| &mut declared.value));
-    visit_all!(visit, &mut *messages);
-    for message in messages {
-        visit_all!(visit, &mut message.field);
-        visit_all!(visit, &mut message.oneof_decl);
-        visit_all!(visit, &mut message.extension_range);
-        for_each_list_in_scope(&mut message.nested_type, &mut message.enum_type, &mut message.extension, visit);
-    }
-}
-
-/// `name = value`
-pub(super) fn to_text(option: &UninterpretedOption) -> String {
-    let parts =
-        option.name.iter().map(|it| if it.is_extension { format!("({})", it.name_part) } else { it.name_part.clone() });
-    let value = match option {
-        UninterpretedOption { identifier_value: Some(word), .. } => word.clone(),
-        UninterpretedOption { positive_int_value: Some(number), .. } => number.to_string(),
-        UninterpretedOption { negative_int_value: Some(number), .. } => number.to_string(),
-        UninterpretedOption { double_value: Some(number), .. } => format!("{number:?}").to_lowercase(),
-        UninterpretedOption { string_value: Some(bytes), .. } => quoted(bytes),
-        _ => lay_out(option.aggregate_value()),
-    };
-    format!("{} = {value}", parts.collect::<Vec<_>>().join("."))
-}
-
-pub(super) fn quoted(bytes: &[u8]) -> String {
-    let mut text = String::from('"');
-    for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            match c {
-                '"' | '\'' | '\\' | '\n' | '\r' | '\t' => text.extend(c.escape_default()),
-                _ if c.is_ascii_control() => _ = write!(text, "\\{:03o}", u32::from(c)),
-                _ => text.push(c),
-            }
-        }
-        chunk.invalid().iter().for_each(|byte| _ = write!(text, "\\{byte:03o}"));
-    }
-    text + "\""
-}
-
-/// The inside of a message literal in braces, with a line for each field and list item.
-fn lay_out(literal: &str) -> String {
-    let mut out = String::from("{");
-    let mut closers = vec!['}'];
-    // The previous token ended a value, or was a field's name.
-    let (mut after_value, mut after_name) = (false, false);
-    let new_line = |out: &mut String, depth: usize| *out += &format!("\n{}", "  ".repeat(depth));
-    let mut tokens = tokens(literal).peekable();
-    while let Some(token) = tokens.next() {
-        match token {
-            "," | ";" | ":" => {}
-            "}" | ">" | "]" => {
-                let closer = closers.pop();
-                new_line(&mut out, closers.len());
-                out.extend(closer);
-                (after_value, after_name) = (true, false);
-            }
-            _ if !after_name && closers.last() == Some(&'}') && !token.starts_with(['"', '\'']) => {
-                out.extend(after_value.then_some(','));
-                new_line(&mut out, closers.len());
-                out.push_str(token);
-                if token == "[" {
-                    out.extend(tokens.by_ref().take_while(|&part| part != "]").chain(["]"]));
-                }
-                out.push_str(": ");
-                (after_value, after_name) = (false, true);
-            }
-            _ => {
-                if closers.last() == Some(&']') {
-                    out.extend(after_value.then_some(','));
-                    new_line(&mut out, closers.len());
-                }
-                closers.extend(matches!(token, "{" | "<").then_some('}').or((token == "[").then_some(']')));
-                out.push_str(if token == "<" { "{" } else { token });
-                out.extend(tokens.next_if(|_| token == "-"));
-                (after_value, after_name) = (!matches!(token, "{" | "<" | "["), false);
-            }
-        }
-    }
-    out + "\n}"
-}
-
-fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
-    const PUNCTUATION: [char; 9] = ['{', '}', '<', '>', '[', ']', ',', ';', ':'];
-    std::iter::from_fn(move || {
-        text = text.trim_start();
-        let len = match text.chars().next()? {
-            '"' | '\'' => super::source::string_len(text)?,
-            first if PUNCTUATION.contains(&first) => 1,
-            _ => text.find(|c: char| c.is_whitespace() || PUNCTUATION.contains(&c)).unwrap_or(text.len()),
+        let named = |name: &str| message.by_name.get(name).map(|&index| &message.fields[index]);
+        let field = match bare == name {
+            true => named(name).or_else(|| named(&name.to_ascii_lowercase()).filter(|field| field.is_group))?,
+            false => search(scope, bare, &mut self.steps, |name| pool.extension(message, name))?,
         };
-        let (token, rest) = text.split_at(len);
-        text = rest;
-        Some(token)
-    })
+        if rest.is_empty() {
+            for item in value.items() {
+                out.field(field, &self.encode_value(field.kind, scope, item)?);
+            }
+        } else {
+            out.field(field, &Encoded::Bytes(self.encode_path(pool.message_of(field.kind)?, scope, rest, value)?));
+        }
+        Some(out.0)
+    }
+
+    fn encode_message(&mut self, message: &'a MessageType, scope: &str, value: &Value) -> Option<Vec<u8>> {
+        let Value::Message(members) = value else { return None };
+        let mut out = Vec::new();
+        for (name, value) in members {
+            out.extend(self.encode_path(message, scope, std::slice::from_ref(name), value)?);
+        }
+        Some(out)
+    }
+
+    fn encode_value(&mut self, kind: Kind, scope: &str, value: &Value) -> Option<Encoded> {
+        match (kind, value) {
+            (Kind::Message(id), _) => self.encode_message(self.pool.message(id), scope, value).map(Encoded::Bytes),
+            (Kind::Scalar(Type::String | Type::Bytes), Value::Bytes(bytes)) => Some(Encoded::Bytes(bytes.clone())),
+            (Kind::Scalar(scalar), Value::Word(word)) => number_bits(scalar, word).map(Encoded::Bits),
+            (Kind::Enum(id), Value::Word(word)) => {
+                let number = self.pool.enumeration(id).numbers.get(word).copied().or_else(|| word.parse().ok())?;
+                Some(Encoded::Bits(number as u64))
+            }
+            _ => None,
+        }
+    }
+
+    /// Leaves out those that are not defined, which have no name.
+    pub fn decode(&mut self, owner: Owner, encoded: &Index<'_>) -> Result<Vec<Setting>, RecordError> {
+        let Some(message) = self.message_of(owner) else { return Ok(Vec::new()) };
+        let mut settings = Vec::new();
+        for (field, values) in self.decode_fields(message, encoded, 0)? {
+            let name = field.name.replace('[', "(").replace(']', ")");
+            settings.extend(values.into_iter().map(|value| Setting { path: vec![name.clone()], value }));
+        }
+        Ok(settings)
+    }
+
+    fn decode_fields(
+        &mut self,
+        message: &'a MessageType,
+        index: &Index<'_>,
+        depth: usize,
+    ) -> Result<Vec<(&'a FieldType, Vec<Value>)>, RecordError> {
+        let mut fields = Vec::new();
+        for (number, run) in index.runs() {
+            let Some(field) = self.pool.field(message, number) else { continue };
+            let mut values = Vec::new();
+            run.for_each(field, |raw| {
+                self.spend(&field.name)?;
+                if field.is_repeated() {
+                    values.push(self.decode_value(field.kind, raw, depth)?);
+                }
+                Ok(())
+            })?;
+            if let Some(nested) = self.pool.message_of(field.kind).filter(|_| !field.is_repeated()) {
+                values.push(self.decode_message(nested, &run.merged()?, depth + 1)?);
+            } else if !field.is_repeated() && (field.has_presence || message.is_map_entry || run.last().bits != 0) {
+                values.push(self.decode_value(field.kind, run.last(), depth)?);
+            }
+            fields.extend((!values.is_empty()).then_some((field, values)));
+        }
+        Ok(fields)
+    }
+
+    /// One encoded byte can stand for a long name.
+    fn spend(&mut self, name: &str) -> Result<(), RecordError> {
+        let has_room = self.values.spend(1 + name.len() / BYTES_PER_STEP);
+        if has_room { Ok(()) } else { Err(RecordError::fatal("the options have too many values")) }
+    }
+
+    fn decode_message(
+        &mut self,
+        message: &'a MessageType,
+        index: &Index<'_>,
+        depth: usize,
+    ) -> Result<Value, RecordError> {
+        if depth > PROTO_DEPTH_MAX {
+            return Err(RecordError::fatal(format_args!("an option nests deeper than {PROTO_DEPTH_MAX} levels")));
+        }
+        let mut members = Vec::new();
+        for (field, mut values) in self.decode_fields(message, index, depth)? {
+            let is_map = self.pool.map_of(field).is_some();
+            if is_map {
+                values.sort();
+            }
+            let group = self.pool.message_of(field.kind).filter(|_| field.is_group && !field.name.starts_with('['));
+            let name = group.map_or(&*field.name, |group| short_name(&group.full_name)).to_owned();
+            members.push((name, if values.len() == 1 && !is_map { values.remove(0) } else { Value::List(values) }));
+        }
+        members.sort();
+        Ok(Value::Message(members))
+    }
+
+    fn decode_value(&mut self, kind: Kind, raw: Raw<'_>, depth: usize) -> Result<Value, RecordError> {
+        Ok(match kind {
+            Kind::Message(id) => self.decode_message(self.pool.message(id), &Index::new(raw.bytes)?, depth + 1)?,
+            Kind::Scalar(Type::String | Type::Bytes) | Kind::Undefined => Value::Bytes(raw.bytes.to_vec()),
+            Kind::Scalar(scalar) => Value::Word(number_text(scalar, raw.bits)),
+            Kind::Enum(id) => {
+                let number = raw.bits as i32;
+                let name = self.pool.enumeration(id).names.get(&number).cloned().unwrap_or_else(|| number.to_string());
+                self.spend(&name)?;
+                Value::Word(name)
+            }
+        })
+    }
 }

@@ -1,233 +1,215 @@
 //! A file as text, in Confluent's layout.
 
-use super::options::{self, quoted};
-use super::{camel_case, capitalized, qualified};
+use super::syntax::*;
 use crate::error::SchemaError;
 use crate::limits::EXPANDED_BYTES_MAX;
-use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
-use prost_reflect::prost_types::{
-    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, ServiceDescriptorProto,
-};
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::fmt::Display;
-
-const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
+use std::collections::{BTreeMap, HashMap};
+use std::fmt::{Display, Write};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     Stored,
-    /// Imports, options, fields and values are sorted. Messages keep their order, which records refer to.
+    /// For a normalized file. Its options and oneofs are sorted here.
     Normalized,
 }
 
-/// The options must be uninterpreted.
-pub(super) fn text(file: &FileDescriptorProto, form: Form) -> Result<String, SchemaError> {
-    let is_normalized = form == Form::Normalized;
-    let mut printer = Printer { is_normalized, is_proto3: file.syntax() == "proto3", depth: 0, out: String::new() };
+pub(super) fn text(file: &File, form: Form) -> Result<String, SchemaError> {
+    let mut printer = Printer { is_normalized: form == Form::Normalized, depth: 0, out: String::new() };
     printer.file(file);
     if printer.out.len() > EXPANDED_BYTES_MAX { Err(SchemaError::expands_too_much()) } else { Ok(printer.out) }
 }
 
-/// The options of any descriptor, each as `name = value`.
-macro_rules! options_of {
-    ($element:expr) => {
-        $element.options.iter().flat_map(|it| &it.uninterpreted_option).map(options::to_text).collect::<Vec<_>>()
-    };
+/// Statements that declare fields.
+enum Block<'a> {
+    Field(&'a Field),
+    Oneof(&'a Oneof, Vec<&'a Field>),
+    Extend(Vec<&'a Field>),
 }
 
 /// The messages of a file or message.
-struct Scope<'a> {
+struct Nested<'a> {
+    scope: &'a Scope,
     name: String,
-    /// Those that have not been printed as part of a map or group field.
-    messages: HashMap<&'a str, &'a DescriptorProto>,
+    /// The indexes of those that have not been printed as part of a map or group field.
+    unprinted: HashMap<&'a str, usize>,
+    /// A group has a message index, so its block is printed at that place among the messages.
+    postponed: BTreeMap<usize, Vec<Block<'a>>>,
 }
 
-impl<'a> Scope<'a> {
-    fn new(name: String, messages: &'a [DescriptorProto]) -> Self {
-        Self { name, messages: messages.iter().map(|message| (message.name(), message)).collect() }
+impl<'a> Nested<'a> {
+    fn new(name: String, scope: &'a Scope) -> Self {
+        let unprinted = scope.messages.iter().map(|message| message.name.as_str()).zip(0..).collect();
+        Self { scope, name, unprinted, postponed: BTreeMap::new() }
     }
 
-    fn take_type_of(
-        &mut self,
-        field: &FieldDescriptorProto,
-        is_wanted: impl Fn(&DescriptorProto) -> bool,
-    ) -> Option<&'a DescriptorProto> {
-        let short = field.type_name().rsplit('.').next()?;
+    fn group_index(&self, field: &Field) -> Option<usize> {
+        if field.is_group { self.unprinted.get(short_name(&field.type_name)).copied() } else { None }
+    }
+
+    /// The body of a group, or the entry of a map.
+    fn take_type_of(&mut self, field: &Field) -> Option<&'a Message> {
+        let short = short_name(&field.type_name);
+        let message = &self.scope.messages[*self.unprinted.get(short)?];
         let is_here =
-            field.type_name() == short || field.type_name().strip_prefix('.') == Some(&qualified(&self.name, short));
-        self.messages.get(short).filter(|message| is_here && is_wanted(message))?;
-        self.messages.remove(short)
+            field.type_name == short || field.type_name.strip_prefix('.') == Some(&qualified(&self.name, short));
+        let is_map =
+            message.is_generated && field.label == Some(Label::Repeated) && map_entry_name(&field.name) == short;
+        (is_here && (field.is_group || is_map)).then(|| self.unprinted.remove(short)).map(|_| message)
+    }
+
+    /// Postpones the blocks that have a group, and returns the others.
+    fn without_groups(&mut self, blocks: impl Iterator<Item = Block<'a>>) -> Vec<Block<'a>> {
+        let mut others = Vec::new();
+        for mut block in blocks {
+            let index = match &mut block {
+                Block::Field(field) => self.group_index(field),
+                Block::Extend(fields) => self.group_index(fields[0]),
+                Block::Oneof(_, members) => {
+                    members.sort_by_key(|field| self.group_index(field));
+                    members.iter().find_map(|field| self.group_index(field))
+                }
+            };
+            index.map_or(&mut others, |index| self.postponed.entry(index).or_default()).push(block);
+        }
+        others
+    }
+
+    fn extensions(&mut self) -> Vec<Block<'a>> {
+        let mut fields: Vec<_> = self.scope.extensions.iter().collect();
+        fields.sort_by_key(|field| field.is_group);
+        let blocks = fields.chunk_by(|a, b| a.extendee == b.extendee && !b.is_group);
+        self.without_groups(blocks.map(|fields| Block::Extend(fields.to_vec())))
     }
 }
 
 struct Printer {
     is_normalized: bool,
-    is_proto3: bool,
     depth: usize,
     out: String,
 }
 
 impl Printer {
-    fn file(&mut self, file: &FileDescriptorProto) {
-        if let Some(syntax) =
-            file.syntax.as_ref().filter(|it| !it.is_empty() && (*it != "proto2" || !self.is_normalized))
-        {
+    fn file(&mut self, file: &File) {
+        if let Some(syntax) = &file.syntax {
             self.line(format_args!("syntax = {};", quoted(syntax.as_bytes())));
         }
-        if !file.package().is_empty() {
-            self.line(format_args!("package {};", file.package()));
+        if !file.package.is_empty() {
+            self.line(format_args!("package {};", file.package));
         }
-        let public: HashSet<i32> = file.public_dependency.iter().copied().collect();
-        let mut imports: Vec<_> =
-            (0..).zip(&file.dependency).map(|(index, name)| (public.contains(&index), name)).collect();
-        imports.sort_by_key(|&(is_public, name)| (is_public, self.is_normalized.then_some(name)));
+        let mut imports: Vec<_> = file.imports.iter().collect();
+        imports.sort_by_key(|import| import.is_public);
         imports.dedup();
         self.gap(!imports.is_empty());
-        for (is_public, name) in imports {
-            self.line(format_args!("import {}{};", if is_public { "public " } else { "" }, quoted(name.as_bytes())));
+        for Import { is_public, name } in imports {
+            self.line(format_args!("import {}{};", if *is_public { "public " } else { "" }, quoted(name.as_bytes())));
         }
-        self.options(options_of!(file), true);
-        // Extensions stand after the types, but may take a group from them.
-        let mut scope = Scope::new(file.package().to_owned(), &file.message_type);
-        let start = self.out.len();
-        self.extensions(&file.extension, &mut scope);
-        let extensions = self.out.split_off(start);
-        self.types(&file.message_type, &file.enum_type, &scope);
-        self.out.push_str(&extensions);
-        self.gap(!file.service.is_empty());
-        file.service.iter().for_each(|service| self.service(service));
+        self.options(&file.options, true);
+        let nested = &mut Nested::new(file.package.clone(), &file.scope);
+        let extensions = nested.extensions();
+        self.types(nested);
+        self.section(&extensions, nested);
+        self.gap(!file.services.is_empty());
+        file.services.iter().for_each(|service| self.service(service));
     }
 
-    fn types(&mut self, messages: &[DescriptorProto], enums: &[EnumDescriptorProto], scope: &Scope<'_>) {
-        let messages: Vec<_> = messages.iter().filter(|message| scope.messages.contains_key(message.name())).collect();
-        self.gap(messages.len() + enums.len() > 0);
-        for message in messages {
-            self.message(format_args!("message {}", message.name()), message, &scope.name);
-        }
-        enums.iter().for_each(|declared| self.enumeration(declared));
-    }
-
-    fn message(&mut self, head: impl Display, message: &DescriptorProto, outer: &str) {
-        let start = self.open(head);
-        let mut scope = Scope::new(qualified(outer, message.name()), &message.nested_type);
-        let ranges = message.reserved_range.iter().map(|it| (it.start(), it.end().saturating_sub(1)));
-        self.reserved(ranges.collect(), &message.reserved_name, FIELD_NUMBER_MAX);
-        self.options(options_of!(message), true);
-        let mut fields: Vec<_> = message.field.iter().collect();
-        self.sort(&mut fields, |field| field.number());
-        let (plain, oneofs) = by_oneof(fields);
-        self.gap(!plain.is_empty());
-        plain.into_iter().for_each(|field| self.field(field, &mut scope));
-        let mut oneofs: Vec<_> = oneofs.into_iter().collect();
-        self.sort(&mut oneofs, |(_, members)| members[0].number());
-        self.gap(!oneofs.is_empty());
-        for (oneof, members) in oneofs.into_iter().filter_map(|(index, it)| Some((message.oneof_decl.get(index)?, it)))
-        {
-            let start = self.open(format_args!("oneof {}", oneof.name()));
-            self.options(options_of!(oneof), true);
-            self.gap(true);
-            members.into_iter().for_each(|field| self.field(field, &mut scope));
-            self.close(start, "}");
-        }
-        let mut ranges: Vec<_> = message.extension_range.iter().collect();
-        self.sort(&mut ranges, |range| range.start());
-        self.gap(!ranges.is_empty());
-        for it in ranges {
-            let (mut numbers, options) =
-                (range(it.start(), it.end().saturating_sub(1), FIELD_NUMBER_MAX), options_of!(it));
-            // protox reads options only after a range.
-            if !options.is_empty() && !numbers.contains(' ') {
-                numbers = format!("{numbers} to {numbers}");
+    fn types(&mut self, nested: &mut Nested<'_>) {
+        let scope = nested.scope;
+        self.gap(nested.unprinted.len() + scope.enums.len() > 0);
+        for (index, message) in scope.messages.iter().enumerate() {
+            nested.postponed.remove(&index).iter().flatten().for_each(|block| self.block(block, nested));
+            if nested.unprinted.contains_key(message.name.as_str()) {
+                self.message(format_args!("message {}", message.name), message, &nested.name);
             }
-            self.line(format_args!("extensions {numbers}{};", self.bracketed(options)));
         }
-        self.extensions(&message.extension, &mut scope);
-        self.types(&message.nested_type, &message.enum_type, &scope);
+        scope.enums.iter().for_each(|declared| self.enumeration(declared));
+    }
+
+    fn message(&mut self, head: impl Display, message: &Message, outer: &str) {
+        let start = self.open(head);
+        let nested = &mut Nested::new(qualified(outer, &message.name), &message.scope);
+        self.reserved(&message.reserved, FIELD_NUMBER_MAX);
+        self.options(&message.options, true);
+        let mut oneofs: Vec<_> = message.oneofs.iter().map(|oneof| (oneof, Vec::new())).collect();
+        let mut plain = Vec::new();
+        for field in &message.fields {
+            field.oneof.map_or(&mut plain, |index| &mut oneofs[index].1).push(field);
+        }
+        oneofs.retain(|(_, members)| !members.is_empty());
+        if self.is_normalized {
+            oneofs.sort_by_key(|(_, members)| members[0].number);
+        }
+        self.section(&nested.without_groups(plain.into_iter().map(Block::Field)), nested);
+        self.section(&nested.without_groups(oneofs.into_iter().map(|(oneof, it)| Block::Oneof(oneof, it))), nested);
+        self.gap(!message.extension_ranges.is_empty());
+        for (numbers, options) in &message.extension_ranges {
+            self.line(format_args!(
+                "extensions {}{};",
+                range(*numbers, FIELD_NUMBER_MAX),
+                self.bracketed(texts(options))
+            ));
+        }
+        self.section(&nested.extensions(), nested);
+        self.types(nested);
         self.close(start, "}");
     }
 
-    fn field(&mut self, field: &FieldDescriptorProto, scope: &mut Scope<'_>) {
-        let (name, number, options) = (field.name(), field.number(), self.bracketed(self.field_options(field)));
-        let label = match field.label() {
-            Label::Repeated => "repeated ",
-            _ if field.proto3_optional() => "optional ",
-            _ if self.is_proto3 || field.oneof_index.is_some() => "",
-            Label::Required => "required ",
-            Label::Optional => "optional ",
-        };
-        // A map entry that was written out stays so in the stored text, because message indexes count it.
-        let is_own_entry = |entry: &DescriptorProto| {
-            let is_generated = entry.options.as_ref().is_some_and(|options| options.map_entry());
-            field.label() == Label::Repeated
-                && entry.field.len() == 2
-                && (is_generated || self.is_normalized && options::is_map_entry(entry))
-                && entry.name() == capitalized(&camel_case(name)) + "Entry"
-        };
-        if let Some(entry) = scope.take_type_of(field, is_own_entry) {
-            let (key, value) = (type_name(&entry.field[0]), type_name(&entry.field[1]));
-            self.line(format_args!("map<{key}, {value}> {name} = {number}{options};"));
-        } else if let Some(group) = scope.take_type_of(field, |_| field.r#type() == Type::Group) {
-            self.message(format_args!("{label}group {} = {number}{options}", group.name()), group, &scope.name);
-        } else {
-            self.line(format_args!("{label}{} {name} = {number}{options};", type_name(field)));
+    fn section(&mut self, blocks: &[Block<'_>], nested: &mut Nested<'_>) {
+        self.gap(!blocks.is_empty());
+        blocks.iter().for_each(|block| self.block(block, nested));
+    }
+
+    fn block(&mut self, block: &Block<'_>, nested: &mut Nested<'_>) {
+        match block {
+            Block::Field(field) => self.field(field, nested),
+            Block::Oneof(oneof, members) => {
+                let start = self.open(format_args!("oneof {}", oneof.name));
+                self.options(&oneof.options, true);
+                self.gap(true);
+                members.iter().for_each(|field| self.field(field, nested));
+                self.close(start, "}");
+            }
+            Block::Extend(fields) => {
+                let start = self.open(format_args!("extend {}", fields[0].extendee));
+                fields.iter().for_each(|field| self.field(field, nested));
+                self.close(start, "}");
+            }
         }
     }
 
-    fn field_options(&self, field: &FieldDescriptorProto) -> Vec<String> {
-        let mut options = options_of!(field);
-        options.extend(field.default_value.as_ref().map(|value| match field.r#type() {
-            Type::String => format!("default = {}", quoted(value.as_bytes())),
-            // These are already escaped.
-            Type::Bytes => format!("default = \"{value}\""),
-            _ => format!("default = {value}"),
-        }));
-        let is_needed = |name: &&String| !self.is_normalized || **name != camel_case(field.name());
-        let json_name = field.json_name.as_ref().filter(|_| field.extendee.is_none()).filter(is_needed);
-        options.extend(json_name.map(|name| format!("json_name = {}", quoted(name.as_bytes()))));
-        options
-    }
-
-    fn extensions(&mut self, extensions: &[FieldDescriptorProto], scope: &mut Scope<'_>) {
-        let mut extensions: Vec<_> = extensions.iter().collect();
-        self.sort(&mut extensions, |&field| (field.extendee(), field.number()));
-        self.gap(!extensions.is_empty());
-        for fields in extensions.chunk_by(|a, b| a.extendee == b.extendee) {
-            let start = self.open(format_args!("extend {}", fields[0].extendee()));
-            self.gap(true);
-            fields.iter().for_each(|field| self.field(field, scope));
-            self.close(start, "}");
+    fn field(&mut self, field: &Field, nested: &mut Nested<'_>) {
+        let (Field { name, number, type_name, .. }, options) = (field, self.bracketed(field_options(field)));
+        let label = field.label.map(|label| format!("{} ", label_name(label))).unwrap_or_default();
+        match nested.take_type_of(field) {
+            Some(group) if field.is_group => {
+                self.message(format_args!("{label}group {} = {number}{options}", group.name), group, &nested.name);
+            }
+            Some(Message { fields, .. }) => {
+                self.line(format_args!(
+                    "map<{}, {}> {name} = {number}{options};",
+                    fields[0].type_name, fields[1].type_name
+                ));
+            }
+            None => self.line(format_args!("{label}{type_name} {name} = {number}{options};")),
         }
     }
 
-    fn enumeration(&mut self, declared: &EnumDescriptorProto) {
-        let start = self.open(format_args!("enum {}", declared.name()));
-        let ranges = declared.reserved_range.iter().map(|it| (it.start(), it.end()));
-        self.reserved(ranges.collect(), &declared.reserved_name, i32::MAX);
-        self.options(options_of!(declared), false);
-        let mut values: Vec<_> = declared.value.iter().collect();
-        // proto3 needs its zero first, even before negative numbers.
-        let is_proto3 = self.is_proto3;
-        self.sort(&mut values, |&value| (is_proto3 && value.number() != 0, value.number(), value.name()));
-        for value in values {
-            self.line(format_args!("{} = {}{};", value.name(), value.number(), self.bracketed(options_of!(value))));
+    fn enumeration(&mut self, declared: &Enum) {
+        let start = self.open(format_args!("enum {}", declared.name));
+        self.reserved(&declared.reserved, i32::MAX);
+        self.options(&declared.options, false);
+        for EnumValue { name, number, options } in &declared.values {
+            self.line(format_args!("{name} = {number}{};", self.bracketed(texts(options))));
         }
         self.close(start, "}");
     }
 
-    fn service(&mut self, service: &ServiceDescriptorProto) {
-        let start = self.open(format_args!("service {}", service.name()));
-        self.options(options_of!(service), true);
-        self.gap(!service.method.is_empty());
-        for method in &service.method {
-            let stream = |is_stream| if is_stream { "stream " } else { "" };
-            let (input, output) = (stream(method.client_streaming()), stream(method.server_streaming()));
-            let head = format!(
-                "rpc {} ({input}{}) returns ({output}{})",
-                method.name(),
-                method.input_type(),
-                method.output_type()
-            );
-            let options = options_of!(method);
+    fn service(&mut self, service: &Service) {
+        let start = self.open(format_args!("service {}", service.name));
+        self.options(&service.options, true);
+        self.gap(!service.methods.is_empty());
+        for Method { name, input, output, options } in &service.methods {
+            let argument = |it: &Argument| format!("{}{}", if it.is_stream { "stream " } else { "" }, it.type_name);
+            let head = format!("rpc {name} ({}) returns ({})", argument(input), argument(output));
             if options.is_empty() {
                 self.line(head + ";");
             } else {
@@ -239,20 +221,16 @@ impl Printer {
         self.close(start, "}");
     }
 
-    fn reserved(&mut self, mut ranges: Vec<(i32, i32)>, names: &[String], max: i32) {
-        let mut names: Vec<_> = names.iter().collect();
-        self.sort(&mut ranges, |&range| range);
-        self.sort(&mut names, |&name| name);
+    fn reserved(&mut self, Reserved { ranges, names }: &Reserved, max: i32) {
         self.gap(ranges.len() + names.len() > 0);
-        let ranges = ranges.into_iter().map(|(first, last)| range(first, last, max));
-        for reserved in ranges.chain(names.into_iter().map(|name| quoted(name.as_bytes()))) {
+        for reserved in ranges.iter().map(|it| range(*it, max)).chain(names.iter().map(|it| quoted(it.as_bytes()))) {
             self.line(format_args!("reserved {reserved};"));
         }
     }
 
-    fn options(&mut self, options: Vec<String>, has_gap: bool) {
+    fn options(&mut self, options: &[Setting], has_gap: bool) {
         self.gap(has_gap && !options.is_empty());
-        for option in self.in_order(options) {
+        for option in self.in_order(texts(options)) {
             self.line(format_args!("option {option};"));
         }
     }
@@ -266,15 +244,10 @@ impl Printer {
     }
 
     fn in_order(&self, mut options: Vec<String>) -> Vec<String> {
-        let name = |option: &String| option.trim_start_matches('(').split([')', ' ']).next().map(str::to_owned);
-        self.sort(&mut options, name);
-        options
-    }
-
-    fn sort<T, K: Ord>(&self, items: &mut [T], key: impl FnMut(&T) -> K) {
         if self.is_normalized {
-            items.sort_by_cached_key(key);
+            options.sort_by_cached_key(|it| it.trim_start_matches('(').split([')', ' ']).next().map(str::to_owned));
         }
+        options
     }
 
     /// Returns where the body starts.
@@ -314,31 +287,66 @@ impl Printer {
     }
 }
 
-type Fields<'a> = Vec<&'a FieldDescriptorProto>;
-
-/// The fields outside of oneofs, and the others by the index of their oneof.
-fn by_oneof(fields: Fields<'_>) -> (Fields<'_>, BTreeMap<usize, Fields<'_>>) {
-    let (mut plain, mut oneofs) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-    for field in fields {
-        match field.oneof_index.filter(|_| !field.proto3_optional()) {
-            Some(index) => oneofs.entry(index as usize).or_default().push(field),
-            None => plain.push(field),
+fn field_options(field: &Field) -> Vec<String> {
+    let mut options = texts(&field.options);
+    options.extend(field.default.as_ref().map(|value| match (value, scalar(&field.type_name)) {
+        (Value::Word(word), Some(Type::Float | Type::Double)) => {
+            format!("default = {}", word.parse::<f64>().map_or(word.clone(), |it| it.to_string().to_lowercase()))
         }
-    }
-    (plain, oneofs)
+        _ => assignment("default", value),
+    }));
+    let json_name = field.json_name.as_ref().filter(|_| field.extendee.is_empty());
+    options.extend(json_name.map(|name| format!("json_name = {}", quoted(name.as_bytes()))));
+    options
 }
 
-fn type_name(field: &FieldDescriptorProto) -> String {
-    match field.type_name() {
-        "" => field.r#type().as_str_name().trim_start_matches("TYPE_").to_ascii_lowercase(),
-        name => name.to_owned(),
-    }
+fn texts(options: &[Setting]) -> Vec<String> {
+    options.iter().map(|option| assignment(&option.path.join("."), &option.value)).collect()
 }
 
-fn range(first: i32, last: i32, max: i32) -> String {
+fn assignment(name: &str, value: &Value) -> String {
+    let mut out = format!("{name} = ");
+    write_value(value, 0, &mut out);
+    out
+}
+
+/// With a line for each member and list item.
+fn write_value(value: &Value, depth: usize, out: &mut String) {
+    let ([open, close], items): (_, Vec<_>) = match value {
+        Value::Word(word) => return out.push_str(word),
+        Value::Bytes(bytes) => return out.push_str(&quoted(bytes)),
+        Value::List(items) => (["[", "]"], items.iter().map(|item| ("", "", item)).collect()),
+        Value::Message(members) => (["{", "}"], members.iter().map(|(name, it)| (name.as_str(), ": ", it)).collect()),
+    };
+    let indent = "  ".repeat(depth);
+    out.push_str(open);
+    for (index, (name, colon, item)) in items.into_iter().enumerate() {
+        out.extend([if index == 0 { "\n  " } else { ",\n  " }, &indent, name, colon]);
+        write_value(item, depth + 1, out);
+    }
+    out.extend(["\n", &indent, close]);
+}
+
+fn quoted(bytes: &[u8]) -> String {
+    let mut text = String::from('"');
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match c {
+                '"' | '\'' | '\\' | '\n' | '\r' | '\t' => text.extend(c.escape_default()),
+                _ if c.is_ascii_control() => _ = write!(text, "\\{:03o}", u32::from(c)),
+                _ => text.push(c),
+            }
+        }
+        chunk.invalid().iter().for_each(|byte| _ = write!(text, "\\{byte:03o}"));
+    }
+    text + "\""
+}
+
+fn range((first, last): Range, max: i32) -> String {
     match last {
         _ if last == first => first.to_string(),
-        _ if last >= max => format!("{first} to max"),
+        // In a message set, `max` is larger.
+        _ if last == max || (last > max && last == i32::MAX - 1) => format!("{first} to max"),
         _ => format!("{first} to {last}"),
     }
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::limits::*;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use prost_reflect::prost::encoding::bytes;
 
 fn listed(count: usize, item: impl Fn(usize) -> String) -> String {
@@ -26,6 +27,16 @@ fn a_schema_beyond_a_limit_is_too_large() {
         (Format::Protobuf, format!("option (a) = {{ {} }};", "a < ".repeat(100_000))),
         (Format::Protobuf, ";".repeat(PROTO_DECLARATIONS_MAX + 1)),
         (Format::Protobuf, format!("package {long};")),
+        (Format::Protobuf, format!("option a{} = 1;", ".a".repeat(PROTO_DEPTH_MAX))),
+        (Format::Protobuf, format!("package a{}; {}", ".a".repeat(250), "option (b) = 1;".repeat(1000))),
+        (Format::Protobuf, format!("message A {{ extensions {}1 [a = '{long}']; }}", "1,".repeat(100))),
+        (Format::Protobuf, BASE64_STANDARD.encode(field(4, Vec::new()).repeat(PROTO_DECLARATIONS_MAX + 1))),
+        (Format::Protobuf, BASE64_STANDARD.encode(field(4, (0..1000).fold(Vec::new(), |inner, _| field(3, inner))))),
+        // A field whose option `targets` is a long packed list.
+        (
+            Format::Protobuf,
+            BASE64_STANDARD.encode([19, 8, 7].iter().fold(vec![1; 200_000], |inner, &it| field(it, inner))),
+        ),
         (Format::Protobuf, format!("message A {{ reserved {}; }}", listed(1001, |n| (n + 1).to_string()))),
     ] {
         let result = parse_with(format, &text, &[]).map(drop);
@@ -86,6 +97,9 @@ fn a_small_record_cannot_take_unbounded_stack_memory_or_time() {
         refusal(Format::Avro, "{'type':'record','name':'R','fields':[{'name':'r','type':'R'}]}", &[])
             .contains("nests deeper")
     );
+    assert!(refusal(Format::Json, "{}", &[b'['; 1000]).contains("nests deeper"));
+    let groups = [&[0][..], &[11; 1000]].concat();
+    assert!(refusal(Format::Protobuf, "message A {}", &groups).contains("nests deeper"));
     let packed = [&[0][..], &field(1, vec![0; JSON_VALUES_MAX + 1])].concat();
     assert!(refusal(Format::Protobuf, "message A { repeated int32 a = 1; }", &packed).contains("too many values"));
     // The type and the value of each Any stand in different occurrences of the field.
@@ -100,6 +114,15 @@ fn a_small_record_cannot_take_unbounded_stack_memory_or_time() {
     let link = |n| format!("'{n}':{{'allOf':[{{'$ref':'#/$defs/{0}'}},{{'$ref':'#/$defs/{0}','title':''}}]}}", n + 1);
     let doubling = parse(Format::Json, &format!("{{'$ref':'#/$defs/0','$defs':{{{},'60':{{}}}}}}", listed(60, link)));
     assert!(encode(&doubling, "1").unwrap_err().contains("too many steps"));
+}
+
+#[test]
+fn long_tokens_take_no_stack() {
+    let long = |part: &str| part.repeat(50_000);
+    for part in ["注", "é", "a", "\\n", "\\x41", "\\u00e9", "\" \""] {
+        parse(Format::Protobuf, &format!("option java_package = \"{}\";", long(part)));
+    }
+    parse(Format::Protobuf, &format!("option (a) = 0.{}; {}/*{}*/", long("1"), long(" \n\t"), long("é")));
 }
 
 fn field(number: u32, value: Vec<u8>) -> Vec<u8> {

@@ -1,6 +1,7 @@
 mod avro;
 mod json_schema;
 mod limits;
+mod memory;
 mod mutations;
 mod protobuf;
 

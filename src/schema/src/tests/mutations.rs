@@ -41,7 +41,10 @@ fn check_stored_forms(schema: &Schema) {
     for text in [schema.text(), schema.normalized()] {
         let again = Schema::parse(schema.format(), text, &[], Strictness::Strict)
             .unwrap_or_else(|error| panic!("{text}: {error}"));
-        assert_eq!(again.identity(), schema.identity(), "{text}");
+        assert_eq!(again.normalized(), schema.normalized(), "{text}");
+        // Normalizing sorts the values of a Protobuf enum, and the identity notes which of them came first.
+        let is_sorted_enum = text != schema.text() && schema.identity().contains("\n// ");
+        assert!(is_sorted_enum || again.identity() == schema.identity(), "{text}");
         assert_eq!(incompatibilities(&again, schema, Level::Full, Policy::Strict), [], "{text}");
     }
 }

@@ -143,7 +143,15 @@ fn an_invalid_file_is_refused_with_its_cause() {
     for (text, cause) in [
         ("syntax = 'proto3';\nmessage A { int32 a = ; }", "line 2:"),
         ("message A { optional B b = 1; }", "'B' is not defined"),
-        ("import 'b.proto';", "the import 'b.proto' is not one of the references"),
+        ("message A { reserved 1; optional A a = 1; }", "uses the reserved number 1"),
+        ("message A { optional A a = 1; optional A b = 1; }", "A.b has the number of another"),
+        ("message A { optional A a = 1; optional A a = 2; }", "'A.a' is defined twice"),
+        ("message A {} enum A { B = 0; }", "'A' is defined twice"),
+        ("message A { optional A a = 0; }", "needs a number from 1"),
+        ("message A { A a = 1; }", "needs a label"),
+        ("message A { optional bool a = 1 [default = 'x']; }", "default of another type"),
+        ("message A {} /* a", "line 1:14: the comment does not end"),
+        ("import 'b.proto'; message A { optional B b = 1; }", "the import 'b.proto' is not one of the references"),
         ("edition = '2023';", "editions are not supported"),
         ("message A { option map_entry = true; }", "the map entry A needs"),
         ("message A { reserved 1 to 5, 5; }", "two ranges of A"),
@@ -154,7 +162,7 @@ fn an_invalid_file_is_refused_with_its_cause() {
     }
     let cycle = parse_with(Format::Protobuf, "import 'a';", &[("a", "import 'a';")]);
     assert!(cycle.unwrap_err().to_string().contains("imports itself"));
-    // The library would decode these options as the real ones.
+    // This does not replace the standard options.
     file("package google.protobuf; message FieldOptions { string packed = 2 [packed = 'x']; map<int32, bool> m = 3; }");
 }
 
@@ -177,4 +185,73 @@ fn records_carry_the_indexes_of_their_message() {
     assert!(decode(&schema, &[2, 10], JsonStyle::Plain).unwrap_err().contains("no message with the indexes [5]"));
     assert!(encode(&schema, "{'typo':1}").unwrap_err().contains("typo"));
     assert!(encode(&parse(Format::Protobuf, LEGACY), "{'g':[{}]}").unwrap_err().contains("field g.x: it is required"));
+}
+
+#[test]
+fn what_confluent_stores_is_read_served_and_compared() {
+    for (body, is_valid_as_new) in [
+        ("message B { string _id = 1; int32 id = 2; bool user_name = 3; bool username = 4; bool userName = 5; }", true),
+        ("enum E { UNKNOWN = 0; } enum F { UNKNOWN = 0; } enum G { ONE = 1; UNO = 1; }", true),
+        ("package shop-db.1st; message B { A a = 19001; int32 b = 1 [default = 2]; }", true),
+        ("message B { oneof none {} oneof b { int32 b = 1; } }", true),
+        ("option java_package = 'a\0b'; import 'gogo.proto';", true),
+        ("message B { reserved 1, 1; int32 b = 1; }", false),
+        ("import 'c.proto'; message B { c.C c = 1; }", false),
+    ] {
+        let text = format!("syntax = 'proto3'; message A {{ int32 a = 1; }} {body}");
+        let read = |text: &str| Schema::parse(Format::Protobuf, text, &[], Strictness::Lenient).unwrap();
+        let (stored, served) = (read(&text), read(&read(&text).formatted("serialized").unwrap()));
+        assert_eq!(stored.identity(), served.identity());
+        assert_eq!(findings(&stored, &served, Policy::Strict), "");
+        assert_eq!(decode(&stored, &[0, 8, 7], JsonStyle::Plain).unwrap(), json("{'a':7}"));
+        assert_eq!(parse_with(Format::Protobuf, &text, &[]).is_ok(), is_valid_as_new, "{body}");
+    }
+}
+
+#[test]
+fn forms_have_one_identity_only_if_their_records_read_alike() {
+    let entry = "repeated MEntry m = 1; message MEntry { option map_entry = true; optional bool key = 1; optional bool value = 2; }";
+    let map = "map<bool, bool> m = 1; message N {}";
+    for (a, b, are_alike) in [
+        (map, &*format!("message N {{}} {entry}"), true),
+        (map, &format!("{entry} message N {{}}"), false),
+        ("optional group G = 1 {} message N {}", "message N {} optional group G = 1 {}", false),
+        ("optional group G = 1 {} optional group N = 2 {}", "optional group N = 2 {} optional group G = 1 {}", false),
+        ("message N {} enum E { X = 1; Y = 2; }", "message N {} enum E { Y = 2; X = 1; }", false),
+        (
+            "message N {} option (a) = { b: 1 b: 2 c: 'x' 'y' };",
+            "message N {} option (a) = { b: [1, 2], c: 'xy' };",
+            true,
+        ),
+    ] {
+        let [a, b] = [a, b].map(|body| parse(Format::Protobuf, &format!("message A {{ {body} }}")));
+        assert_eq!(a.identity() == b.identity(), are_alike, "{}", b.text());
+        for form in [b.text(), b.normalized(), &b.formatted("serialized").unwrap()] {
+            assert_eq!(parse(Format::Protobuf, form).encode("{}", Some("A.N")), b.encode("{}", Some("A.N")), "{form}");
+        }
+    }
+}
+
+#[test]
+fn a_value_without_a_json_form_is_shown_raw_and_can_be_written_again() {
+    let schema = file(
+        "import 'google/protobuf/any.proto'; import 'google/protobuf/timestamp.proto';
+         message A { google.protobuf.Any a = 1; google.protobuf.Timestamp t = 2; }",
+    );
+    let data = b"\0\x0a\x09\x0a\x03a/B\x12\x02\x08\x01\x12\x07\x08\x80\x80\x80\x80\x80\x20";
+    let text = "{'a':{'@type':'a/B','value':'CAE='},'t':{'seconds':'1099511627776'}}";
+    assert_eq!(decode(&schema, data, JsonStyle::Confluent).unwrap(), json(text));
+    assert_eq!(encode(&schema, text).unwrap(), data);
+}
+
+#[test]
+fn a_value_that_does_not_fit_its_field_is_refused() {
+    let schema = file("message A { uint32 u = 1; float f = 2; bytes b = 3; oneof o { bool x = 4; A y = 5; } }");
+    for record in
+        ["{'u':-1}", "{'u':1.5}", "{'u':4294967296}", "{'f':1e39}", "{'b':'?'}", "{'x':1}", "{'x':true,'y':{}}"]
+    {
+        assert!(encode(&schema, record).unwrap_err().starts_with("field "), "{record}");
+    }
+    assert_eq!(encode(&schema, "{'u':1e2,'y':null}").unwrap(), [0, 8, 100]);
+    assert!(decode(&schema, &[0, 10, 0], JsonStyle::Plain).unwrap_err().contains("field u: it has the wire type"));
 }
