@@ -44,7 +44,8 @@ def test_a_schema_has_one_id_in_all_subjects_and_is_found_in_every_way(broker, r
     assert registry.register("a/b", record("a", "b", name="Found")) == number + 1
     version = {"subject": "a/b", "version": 1, "id": number, "guid": guid, "schema": text}
     assert registry("GET /subjects/a%2Fb/versions/1") == registry("POST /subjects/a%2Fb", schema=text) == version
-    assert registry(f"GET /schemas/ids/{number}") == registry(f"GET /schemas/guids/{guid}") == {"guid": guid, "schema": text}
+    by_id = {"subject": "a/b", "version": 1, "guid": guid, "schemaType": "AVRO", "schema": text, "deleted": False}
+    assert registry(f"GET /schemas/ids/{number}") == registry(f"GET /schemas/guids/{guid}") == by_id
     assert registry(f"GET /schemas/ids/{number}/schema") == registry("GET /subjects/a%2Fb/versions/1/schema") == json.loads(text)
     assert registry(f"GET /schemas/ids/{number}/subjects") == registry("GET /subjects?subjectPrefix=a/") == ["a/b", "a/c"]
     assert registry(f"GET /schemas/ids/{number}/versions?offset=1&limit=1") == [{"subject": "a/c", "version": 1}]

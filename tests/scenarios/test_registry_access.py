@@ -58,6 +58,21 @@ def test_a_subject_follows_the_acls_of_its_topic(secured):
         eventually(lambda: audit_lines(audit_file(secured), event=event, resource=resource, principal="User:alice", api="RegisterSchema"), event)
 
 
+def test_a_producer_finds_the_imports_of_its_schema_and_nothing_else_of_their_subjects(secured):
+    set_scram_password(secured, "SCRAM-SHA-512", "erin", "erin-secret")
+    admin, erin = Registry(secured, basic("carol")), Registry(secured, basic("erin"))
+    money, secret = ({"schemaType": "PROTOBUF", "schema": f"message Money {{ {it} }}"} for it in ("", "optional bool secret = 1;"))
+    order = {"schemaType": "PROTOBUF", "schema": 'import "money"; message Order { optional Money total = 1; }',
+             "references": [{"name": "money", "subject": "money", "version": 1}]}
+    money_id, _, order_id = admin.register("money", **money), admin.register("money", **secret), admin.register("sales-value", **order)
+    admin.register("private", **order)
+    allow(secured, "erin", WRITE, TOPIC, "sales")
+    assert erin.register("money", **money) == erin("POST /subjects/money", **money)["id"] == money_id
+    assert erin.register("sales-value", **order) == order_id
+    assert erin(f"GET /schemas/ids/{order_id}?subject=private")["subject"] == "sales-value"
+    assert {erin.code(f"POST /subjects/money{path}", **secret) for path in ("", "/versions")} == {40301}
+
+
 def test_only_an_administrator_of_the_cluster_chooses_a_new_id(secured):
     admin, alice = Registry(secured, basic("carol")), Registry(secured, basic("alice"))
     allow(secured, "alice", WRITE, TOPIC, "imported")

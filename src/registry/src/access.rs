@@ -1,8 +1,9 @@
 //! Who may do what. `TOPIC-key` and `TOPIC-value` follow the ACLs of that topic, in every context. Other subjects follow
 //! those of a topic of their name, and the settings of a context those of the cluster.
 
+use crate::budget::Budget;
 use crate::error::{Error, Result};
-use crate::image::{Image, Subject};
+use crate::image::{Image, Subject, Version};
 use crate::names;
 use crate::stored::StoredSchema;
 use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
@@ -11,6 +12,7 @@ use std::collections::BTreeSet;
 
 /// The search for a readable schema that refers to a version ends after so many versions.
 const REFERRERS_MAX: usize = 10_000;
+const ACL_CHECK_STEPS: usize = 50;
 
 /// What a user does to a scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,11 +75,26 @@ pub(crate) trait Rights {
         image.users(schema).any(|(subject, _)| self.may(Action::Read, &subject.name))
     }
 
+    /// Whoever may read a schema may also read the versions that it refers to.
+    fn may_read_version(&self, image: &Image, budget: &Budget, subject: &Subject, number: i32) -> bool {
+        self.may(Action::Read, &subject.name) || self.may_read_referrer(image, budget, subject, number)
+    }
+
+    /// Ascending, with the soft-deleted ones.
+    fn readable_versions<'a>(&self, image: &Image, budget: &Budget, subject: &'a Subject) -> Vec<&'a Version> {
+        let reads_all = self.may(Action::Read, &subject.name);
+        budget
+            .limit(subject.versions())
+            .filter(|it| reads_all || self.may_read_referrer(image, budget, subject, it.number))
+            .collect()
+    }
+
     /// Whether the user may read a schema that needs this version, directly or through others.
-    fn may_read_referrer(&self, image: &Image, subject: &Subject, number: i32) -> bool {
+    fn may_read_referrer(&self, image: &Image, budget: &Budget, subject: &Subject, number: i32) -> bool {
         let (mut pending, mut seen) = (vec![(subject, number)], BTreeSet::new());
         while let Some((subject, number)) = pending.pop() {
             for (user, version) in image.referrers(subject, number).flat_map(|schema| image.users(schema)) {
+                budget.spend(ACL_CHECK_STEPS);
                 if self.may(Action::Read, &user.name) {
                     return true;
                 }

@@ -1,13 +1,17 @@
 //! Metadata and rule sets: stored and returned as given, and part of a schema's identity. Clients execute the rules.
 
+use crate::coercion;
 use crate::error::{Error, Result, code};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// The memory of one config, metadata or rule set.
 const BYTES_MAX: usize = 1 << 20;
 /// The memory of a parsed request beside its strings: enough for metadata, a rule set and all references.
 const REQUEST_BYTES_MAX: usize = 4 * BYTES_MAX;
 const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
+const MIGRATION_MODES: [&str; 3] = ["UPGRADE", "DOWNGRADE", "UPDOWN"];
+const RULE_NAME_CHARS_MAX: usize = 256;
 /// In the order in which they enter the guid.
 const RULE_MEMBERS: [(&str, Shape); 11] = [
     ("name", Shape::Text),
@@ -36,21 +40,25 @@ enum Shape {
 }
 
 impl Shape {
-    fn admits(self, value: &Value) -> bool {
+    fn coerce(self, value: &Value) -> Option<Value> {
         match self {
-            Self::Text => value.is_string(),
-            Self::OneOf(names) => value.as_str().is_some_and(|name| names.contains(&name)),
-            Self::Flag => value.is_boolean(),
-            Self::Set => value.as_array().is_some_and(|items| items.iter().all(Value::is_string)),
-            Self::MapOf(shape) => value.as_object().is_some_and(|map| map.values().all(|it| shape.admits(it))),
+            Self::Text => coercion::to_text(value),
+            Self::OneOf(names) => names.contains(&value.as_str()?).then(|| value.clone()),
+            Self::Flag => coercion::to_flag(value),
+            Self::Set => value.as_array()?.iter().map(coercion::to_text).collect(),
+            Self::MapOf(shape) => value.as_object()?.iter().map(|(name, it)| Some((name, shape.coerce(it)?))).collect(),
         }
     }
 }
 
-fn check_members(value: &Value, members: &[(&str, Shape)]) -> Result<(), String> {
-    let object = value.as_object().ok_or("it must be an object")?;
-    let wrong = members.iter().find(|(name, shape)| object.get(*name).is_some_and(|it| !shape.admits(it)));
-    wrong.map_or(Ok(()), |(name, _)| Err(format!("the value of \"{name}\" is not valid")))
+fn coerce_members(value: &mut Value, members: &[(&str, Shape)]) -> Result<(), String> {
+    let object = value.as_object_mut().ok_or("it must be an object")?;
+    for (name, shape) in members {
+        if let Some(value) = object.get_mut(*name) {
+            *value = shape.coerce(value).ok_or_else(|| format!("the value of \"{name}\" is not valid"))?;
+        }
+    }
+    Ok(())
 }
 
 /// An estimate of the memory of parsed JSON. The smallest node of an object's tree has room for eleven members.
@@ -104,23 +112,68 @@ pub fn check_size(value: &Value) -> Result<()> {
 
 /// `metadata` of a request, without null members.
 pub fn checked_metadata(given: &Value) -> Result<Value> {
-    let metadata = without(given, &Value::is_null);
-    check_members(&metadata, &METADATA_MEMBERS).map_err(|why| Error::invalid_schema(format!("metadata: {why}")))?;
+    let mut metadata = without_nulls(given);
+    coerce_members(&mut metadata, &METADATA_MEMBERS)
+        .map_err(|why| Error::invalid_schema(format!("metadata: {why}")))?;
     Ok(metadata)
 }
 
 /// `ruleSet` of a request, without null members.
 pub fn checked_rule_set(given: &Value) -> Result<Value> {
-    let rule_set = without(given, &Value::is_null);
-    let invalid = |why: String| Error::new(code::INVALID_RULE_SET, format!("Invalid rule set: {why}"));
-    check_members(&rule_set, &[]).map_err(invalid)?;
-    for (name, list) in RULE_LISTS.iter().filter_map(|name| Some((name, rule_set.get(name)?))) {
-        let rules = list.as_array().ok_or_else(|| invalid(format!("{name} must be an array")))?;
-        for (index, rule) in rules.iter().enumerate() {
-            check_members(rule, &RULE_MEMBERS).map_err(|why| invalid(format!("{name}[{index}]: {why}")))?;
+    let mut rule_set = without_nulls(given);
+    coerce_members(&mut rule_set, &[]).map_err(invalid_rules)?;
+    for name in RULE_LISTS {
+        let Some(list) = rule_set.get_mut(name) else { continue };
+        let rules = list.as_array_mut().ok_or_else(|| invalid_rules(format!("{name} must be an array")))?;
+        for (index, rule) in rules.iter_mut().enumerate() {
+            coerce_members(rule, &RULE_MEMBERS).map_err(|why| invalid_rules(format!("{name}[{index}]: {why}")))?;
         }
     }
     Ok(rule_set)
+}
+
+/// Refuses new rules that a client would skip, or fail on.
+pub fn validate_rules(rule_set: &Value) -> Result<()> {
+    let mut names = BTreeSet::new();
+    for (list, rule) in rules(rule_set) {
+        let (name, mode) = (rule["name"].as_str().unwrap_or_default(), rule["mode"].as_str().unwrap_or("WRITEREAD"));
+        let actions_max = if matches!(mode, "WRITEREAD" | "UPDOWN") { 2 } else { 1 };
+        let mut actions = ["onSuccess", "onFailure"].into_iter().filter_map(|it| rule[it].as_str());
+        let fault = if !is_rule_name(name) {
+            "needs a name of up to 256 letters, digits, '_' and '-' that starts with a letter or '_'"
+        } else if !names.insert(name) {
+            "has the name of another"
+        } else if !rule["type"].is_string() {
+            "needs a type"
+        } else if MIGRATION_MODES.contains(&mode) != (list == "migrationRules") {
+            "has a wrong mode: migration rules, and only those, have UPGRADE, DOWNGRADE or UPDOWN"
+        } else if actions.any(|it| it.split(',').count() > actions_max) {
+            "has more actions than its mode has directions"
+        } else {
+            continue;
+        };
+        return Err(invalid_rules(format!("the rule '{name:.64}' of {list} {fault}")));
+    }
+    Ok(())
+}
+
+/// Each with the name of its list.
+pub fn rules(rule_set: &Value) -> impl Iterator<Item = (&'static str, &Value)> {
+    RULE_LISTS.into_iter().flat_map(|list| rule_set[list].as_array().into_iter().flatten().map(move |it| (list, it)))
+}
+
+fn is_rule_name(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_alphabetic() || c == '_')
+        && name.chars().count() <= RULE_NAME_CHARS_MAX
+        && name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '-'))
+}
+
+fn invalid_rules(why: String) -> Error {
+    Error::new(code::INVALID_RULE_SET, format!("Invalid rule set: {why}"))
+}
+
+pub fn without_nulls(value: &Value) -> Value {
+    without(value, &Value::is_null)
 }
 
 fn without(value: &Value, is_dropped: &impl Fn(&Value) -> bool) -> Value {
@@ -165,7 +218,7 @@ fn overlay(base: &mut Value, layer: &Value) {
         }
         (Value::Array(base), Value::Array(layer)) => {
             let name = |item: &Value| item.get("name").unwrap_or(item).to_string();
-            let replaced: std::collections::BTreeSet<_> = layer.iter().map(name).collect();
+            let replaced: BTreeSet<_> = layer.iter().map(name).collect();
             base.retain(|item| !replaced.contains(&name(item)));
             base.extend_from_slice(layer);
         }
@@ -180,7 +233,7 @@ pub fn hash_metadata(metadata: &Value, update: &mut impl FnMut(&[u8])) {
 
 /// The same for a rule set.
 pub fn hash_rule_set(rule_set: &Value, update: &mut impl FnMut(&[u8])) {
-    for rule in RULE_LISTS.iter().filter_map(|name| rule_set[name].as_array()).flatten() {
+    for (_, rule) in rules(rule_set) {
         RULE_MEMBERS.iter().for_each(|(name, _)| hash(&rule[name], update));
     }
 }
@@ -190,7 +243,7 @@ fn hash(value: &Value, update: &mut impl FnMut(&[u8])) {
         Value::String(text) => update(text.as_bytes()),
         Value::Bool(true) => update(&[1]),
         Value::Array(items) => {
-            let sorted: std::collections::BTreeSet<_> = items.iter().filter_map(Value::as_str).collect();
+            let sorted: BTreeSet<_> = items.iter().filter_map(Value::as_str).collect();
             sorted.into_iter().for_each(|text| update(text.as_bytes()));
         }
         Value::Object(members) => {

@@ -63,7 +63,7 @@ impl Caller {
     /// Runs `work` within a budget, and charges its time to `request_percentage`.
     pub(crate) fn timed<T>(&self, work: impl FnOnce(&Budget) -> Result<T, Error>) -> Result<T, Error> {
         let began = self.buckets.as_ref().map(|_| clock::mono());
-        let result = Budget::run(clock::mono, work);
+        let result = Budget::run(work);
         if let Some(began) = began {
             self.charge(QuotaType::Request, clock::mono().since(began).as_nanos() as u64);
         }

@@ -17,6 +17,7 @@ pub mod code {
     pub const CONFIG_NOT_FOUND: u32 = 40408;
     pub const MODE_NOT_FOUND: u32 = 40409;
     pub const INCOMPATIBLE: u32 = 409;
+    pub const UNSUPPORTED: u32 = 422;
     pub const INVALID_SCHEMA: u32 = 42201;
     pub const INVALID_VERSION: u32 = 42202;
     pub const INVALID_CONFIG: u32 = 42203;
@@ -52,6 +53,11 @@ impl Error {
     /// An error with this code.
     pub fn new(code: u32, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
+    }
+
+    /// For a part of Confluent's API that would otherwise be ignored.
+    pub fn unsupported(name: &str, remedy: &str) -> Self {
+        Self::new(code::UNSUPPORTED, format!("{name} is not supported. {remedy}."))
     }
 
     /// The HTTP status.

@@ -1,18 +1,20 @@
 //! The requests that only read, answered as Confluent's registry does (pure).
 
 use crate::access::{Action, Rights};
+use crate::annotations;
 use crate::budget::Budget;
-use crate::candidate::{Candidate, SchemaRequest, Spelling};
+use crate::candidate::{Candidate, Spelling};
 use crate::error::{Error, Result, code};
 use crate::image::{Image, Subject, Version, VersionNumber};
 use crate::names::{self, DEFAULT_CONTEXT};
 use crate::records::{SchemaView, to_json};
+use crate::request::SchemaRequest;
 use crate::settings::LEVEL;
 use crate::stored::{Guid, StoredSchema};
 use serde::Serialize;
 use serde_json::json;
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const SCHEMAS_PER_PAGE_MAX: usize = 1000;
@@ -24,13 +26,18 @@ const QUICK_SUBJECTS_MAX: usize = 8;
 /// What is asked for. Subjects and scopes are qualified.
 #[derive(Clone, Debug)]
 pub enum Query {
-    Contexts,
+    Contexts {
+        prefix: String,
+    },
     Subjects {
         prefix: String,
     },
     Schemas {
         prefix: String,
         latest_only: bool,
+        /// Adds the subjects that aliases with this prefix stand for, and names those aliases.
+        with_aliases: bool,
+        rule_type: Option<String>,
     },
     Versions {
         subject: String,
@@ -116,6 +123,12 @@ pub struct Options {
     pub limit: Option<usize>,
     pub format: Option<String>,
     pub normalize: bool,
+    /// `deletedAsNegative`
+    pub negates_deleted: bool,
+    /// `referenceFormat`: whether references name their context. Without it they are as they were registered.
+    pub qualifies_references: bool,
+    /// `findTags`
+    pub finds_tags: bool,
 }
 
 /// Answers the queries of one user from one image.
@@ -139,23 +152,52 @@ impl<'a> Reader<'a> {
             Query::ByGuid { guid, part: Part::Whole } => self.image.schema_by_guid(guid),
             _ => None,
         }?;
-        let mut users = self.image.users(schema).take(QUICK_SUBJECTS_MAX);
-        let is_cheap = self.options.format.is_none() && schema.bytes() <= QUICK_BYTES_MAX;
-        (is_cheap && users.any(|(subject, _)| self.may_read(subject))).then(|| to_json(&SchemaView::of_schema(schema)))
+        if self.options.format.is_some() || self.options.finds_tags || schema.bytes() > QUICK_BYTES_MAX {
+            return None;
+        }
+        let scope = if let Query::ById { scope, .. } = query { scope.as_str() } else { "" };
+        self.view_by_id(schema, scope, QUICK_SUBJECTS_MAX).map(|view| to_json(&view))
+    }
+
+    /// Java's deserializers resolve references in the context of the subject that this names. That is `scope` if it has
+    /// the schema, or else the first of `subjects_max` that the user may read.
+    fn view_by_id(&self, schema: &StoredSchema, scope: &str, subjects_max: usize) -> Option<SchemaView<'a>> {
+        let asked = self.image.subject(&names::qualify(self.image.context_of(schema), scope));
+        let others = self.image.users(schema).map(|(subject, _)| subject).take(subjects_max);
+        asked.into_iter().chain(others).filter(|subject| self.may_read(subject)).find_map(|subject| {
+            let version = self.image.versions_with(schema, &subject.name).max_by_key(|it| !it.is_deleted)?;
+            let mut view = self.view(subject, version);
+            (view.id, view.schema_type, view.deleted) = (None, Some(schema.schema_type()), Some(version.is_deleted));
+            Some(view)
+        })
+    }
+
+    fn view<'v>(&self, subject: &'v Subject, version: &'v Version) -> SchemaView<'v> {
+        let mut view = SchemaView::of_version(&subject.name, version.number, &version.schema);
+        view.deleted = version.is_deleted.then_some(true);
+        if self.options.qualifies_references {
+            for reference in view.references.to_mut().iter_mut().filter(|it| !it.subject.starts_with(":.")) {
+                reference.subject = names::qualify(names::split(&subject.name).0, &reference.subject);
+            }
+        }
+        view
     }
 
     /// The response's body.
     pub fn answer(&self, query: &Query) -> Result<Vec<u8>> {
         match query {
-            Query::Contexts => self.contexts(),
+            Query::Contexts { prefix } => self.contexts(prefix),
             Query::Subjects { prefix } => {
                 let shown = self.subjects(prefix).filter(|it| self.options.shown.admits(it.latest().is_none()));
                 self.page(shown.map(|subject| &*subject.name), usize::MAX)
             }
-            Query::Schemas { prefix, latest_only } => self.schemas(prefix, *latest_only),
+            Query::Schemas { prefix, latest_only, with_aliases, rule_type } => {
+                self.schemas(prefix, *latest_only, *with_aliases, rule_type.as_deref())
+            }
             Query::Versions { subject } => {
                 let subject = self.image.require_subject(&self.readable(subject)?, self.with_deleted())?;
-                self.page(self.shown(subject).map(|version| version.number), usize::MAX)
+                let sign = |it: &Version| if it.is_deleted && self.options.negates_deleted { -1 } else { 1 };
+                self.page(self.shown(subject).map(|it| sign(it) * i64::from(it.number)), usize::MAX)
             }
             Query::Version { subject, number, part } => {
                 let (subject, version) = self.version(subject, *number)?;
@@ -164,20 +206,19 @@ impl<'a> Reader<'a> {
             Query::ReferencedBy { subject, number } => {
                 let (subject, version) = self.image.require_version(&self.readable(subject)?, *number, true)?;
                 let referrers = self.image.referrers(subject, version.number);
-                let shown =
-                    referrers.filter(|it| self.image.is_live(it) && self.rights.may_read_schema(self.image, it));
+                let referrers = referrers.filter(|it| self.with_deleted() || self.image.is_live(it));
+                let shown = referrers.filter(|it| self.rights.may_read_schema(self.image, it));
                 self.page(shown.map(|schema| schema.id()), usize::MAX)
             }
             Query::WithMetadata { subject, properties } => self.with_metadata(subject, properties),
             Query::ById { id, scope, part } => {
                 let of_subject = (!scope.starts_with(":.")).then(|| self.image.schema_of_subject(*id, scope)).flatten();
                 let schema = of_subject.or_else(|| self.image.schema(names::split(scope).0, *id));
-                self.describe_schema(schema.into_iter(), id, *part)
+                self.describe_schema(schema.into_iter(), id, scope, *part)
             }
-            Query::ByGuid { guid, part } => self.describe_schema(self.image.schemas_with_guid(*guid), guid, *part),
+            Query::ByGuid { guid, part } => self.describe_schema(self.image.schemas_with_guid(*guid), guid, "", *part),
             Query::Lookup { subject, request } => {
-                let (subject, version) =
-                    self.in_any_context(&self.readable(subject)?, |it| self.lookup(it, request))?;
+                let (subject, version) = self.find_readable(subject, |it| self.lookup(it, request))?;
                 self.describe_version(subject, version, Part::Whole)
             }
             Query::Compatibility { subject, number, request, verbose } => {
@@ -239,19 +280,37 @@ impl<'a> Reader<'a> {
         Ok(body)
     }
 
-    fn contexts(&self) -> Result<Vec<u8>> {
+    fn contexts(&self, prefix: &str) -> Result<Vec<u8>> {
         let mut contexts = BTreeSet::from([DEFAULT_CONTEXT]);
         contexts.extend(self.subjects(":*:").map(|subject| names::split(&subject.name).0));
         if self.rights.may(Action::Read, "") {
             contexts.extend(self.image.contexts().filter(|(_, context)| context.is_declared).map(|(name, _)| name));
         }
-        self.page(contexts.into_iter(), usize::MAX)
+        self.page(contexts.into_iter().filter(|name| name.starts_with(prefix)), usize::MAX)
     }
 
-    fn schemas(&self, prefix: &str, latest_only: bool) -> Result<Vec<u8>> {
-        let versions = self.subjects(prefix).flat_map(|subject| {
+    fn schemas(&self, prefix: &str, latest_only: bool, with_aliases: bool, rule_type: Option<&str>) -> Result<Vec<u8>> {
+        let mut aliases = BTreeMap::<_, Vec<_>>::new();
+        if with_aliases {
+            for alias in
+                self.image.aliases().filter(|it| names::has_prefix(it, prefix) && self.rights.may(Action::Read, it))
+            {
+                aliases.entry(self.image.resolve_alias(alias)).or_default().push(alias);
+            }
+        }
+        let has_rule = |version: &&Version| {
+            let mut rules = version.schema.rule_set().into_iter().flat_map(annotations::rules);
+            rule_type.is_none_or(|wanted| rules.any(|(_, rule)| rule["type"] == wanted))
+        };
+        let is_listed = |it: &&Subject| names::has_prefix(&it.name, prefix) || aliases.contains_key(&*it.name);
+        let versions = self.image.subjects().filter(is_listed).filter(|it| self.may_read(it)).flat_map(|subject| {
             let skipped = if latest_only { self.shown(subject).count().saturating_sub(1) } else { 0 };
-            self.shown(subject).skip(skipped).map(move |version| view(subject, version))
+            let aliases = aliases.get(&*subject.name).map(Vec::as_slice);
+            self.shown(subject).skip(skipped).filter(has_rule).map(move |version| {
+                let mut view = self.view(subject, version);
+                view.aliases = aliases;
+                view
+            })
         });
         self.page(versions, SCHEMAS_PER_PAGE_MAX)
     }
@@ -271,12 +330,20 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whoever may read a schema may also read the versions that it refers to.
     fn version(&self, name: &str, number: VersionNumber) -> Result<(&'a Subject, &'a Version)> {
+        self.find_readable(name, |name| self.image.require_version(name, number, self.with_deleted()))
+    }
+
+    /// Whoever may read a schema may also read the versions that it refers to, but learns nothing else of their subjects.
+    fn find_readable(
+        &self,
+        name: &str,
+        find: impl Fn(&str) -> Result<(&'a Subject, &'a Version)>,
+    ) -> Result<(&'a Subject, &'a Version)> {
         let name = self.image.resolve_alias(name);
-        let found = self.in_any_context(&name, |name| self.image.require_version(name, number, self.with_deleted()));
+        let found = self.in_any_context(&name, find);
         let is_needed = |(subject, version): &(&Subject, &Version)| {
-            self.rights.may_read_referrer(self.image, subject, version.number)
+            self.rights.may_read_referrer(self.image, self.budget, subject, version.number)
         };
         if self.rights.may(Action::Read, &name) || found.as_ref().is_ok_and(is_needed) {
             return found;
@@ -297,9 +364,13 @@ impl<'a> Reader<'a> {
 
     fn lookup(&self, name: &str, request: &SchemaRequest) -> Result<(&'a Subject, &'a Version)> {
         let subject = self.image.require_subject(name, self.with_deleted())?;
-        let versions: Vec<_> = self.shown(subject).collect();
-        if let Some(version) = self.budget.limit(versions.iter().rev()).find(|version| request.repeats(&version.schema))
-        {
+        request.check_tags(None)?;
+        let mut versions = self.rights.readable_versions(self.image, self.budget, subject);
+        versions.retain(|version| self.options.shown.admits(version.is_deleted));
+        if versions.is_empty() {
+            return Err(Error::new(code::SCHEMA_NOT_FOUND, "Schema not found"));
+        }
+        if let Some(version) = request.find_repeated(self.budget, &versions) {
             return Ok((subject, version));
         }
         let candidate = Candidate::new(self.image, self.rights, self.budget, name, request, self.options.normalize)?;
@@ -325,11 +396,9 @@ impl<'a> Reader<'a> {
             None => None,
         };
         let candidate = Candidate::new(self.image, self.rights, self.budget, name, request, self.options.normalize)?;
-        match (&candidate.flaw, version) {
-            (Some(flaw), _) => Err(flaw.clone()),
-            (None, Some(version)) => Ok(candidate.conflicts_with(version)),
-            (None, None) => Ok(candidate.conflicts_with_subject(subject)),
-        }
+        request.check_tags(None)?;
+        candidate.validate()?;
+        Ok(version.map_or_else(|| candidate.conflicts_with_subject(subject), |it| candidate.conflicts_with(it)))
     }
 
     fn config(&self, scope: &str, inherits: bool) -> Result<Vec<u8>> {
@@ -346,7 +415,11 @@ impl<'a> Reader<'a> {
     }
 
     fn text<'s>(&self, schema: &'s Arc<StoredSchema>) -> Result<Cow<'s, str>> {
+        if self.options.finds_tags && schema.may_have_tags() {
+            return Err(Error::unsupported("findTags", "Read the tags from the schema"));
+        }
         let Some(format) = &self.options.format else { return Ok(schema.text().into()) };
+        schema.check_format(format)?;
         Ok(self.image.parse(schema)?.formatted(format).map_or(schema.text().into(), Cow::Owned))
     }
 
@@ -354,7 +427,7 @@ impl<'a> Reader<'a> {
         let text = self.text(&version.schema)?;
         Ok(match part {
             Part::Text => text.into_owned().into_bytes(),
-            _ => to_json(&view(subject, version).with_text(&text)),
+            _ => to_json(&self.view(subject, version).with_text(&text)),
         })
     }
 
@@ -363,6 +436,7 @@ impl<'a> Reader<'a> {
         &self,
         schemas: impl Iterator<Item = &'a Arc<StoredSchema>>,
         name: impl std::fmt::Display,
+        scope: &str,
         part: Part,
     ) -> Result<Vec<u8>> {
         let (readable, others): (Vec<_>, Vec<_>) = schemas.partition(|it| self.rights.may_read_schema(self.image, it));
@@ -380,7 +454,8 @@ impl<'a> Reader<'a> {
         match part {
             Part::Whole | Part::WithMaxId => {
                 let highest = self.image.context(context(schema)).filter(|_| part == Part::WithMaxId);
-                let mut view = SchemaView::of_schema(schema);
+                let mut view =
+                    self.view_by_id(schema, scope, usize::MAX).ok_or_else(|| Error::schema_not_found(&name))?;
                 view.max_id = highest.map(|context| context.highest_id);
                 Ok(to_json(&view.with_text(&self.text(schema)?)))
             }
@@ -395,10 +470,4 @@ impl<'a> Reader<'a> {
             }
         }
     }
-}
-
-fn view<'a>(subject: &'a Subject, version: &'a Version) -> SchemaView<'a> {
-    let mut view = SchemaView::of_version(&subject.name, version.number, &version.schema);
-    view.deleted = version.is_deleted.then_some(true);
-    view
 }

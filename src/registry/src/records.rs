@@ -5,6 +5,7 @@ use crate::stored::{Extras, Guid, Reference, StoredSchema};
 use corelog_schema::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// The number of spellings of a version's key that other registries are known to write. Spelling 0 is ours.
@@ -136,9 +137,9 @@ pub struct SchemaView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guid: Option<Guid>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    schema_type: Option<&'static str>,
+    pub schema_type: Option<&'static str>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    references: &'a [Reference],
+    pub references: Cow<'a, [Reference]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     metadata: Option<&'a Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -148,6 +149,8 @@ pub struct SchemaView<'a> {
     pub deleted: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub aliases: Option<&'a [&'a str]>,
 }
 
 impl<'a> SchemaView<'a> {
@@ -159,12 +162,13 @@ impl<'a> SchemaView<'a> {
             id: None,
             guid: Some(schema.guid()),
             schema_type: (schema.format != Format::Avro).then(|| schema.schema_type()),
-            references,
+            references: references.into(),
             metadata: metadata.as_ref(),
             rule_set: rule_set.as_ref(),
             schema: schema.text(),
             deleted: None,
             max_id: None,
+            aliases: None,
         }
     }
 

@@ -1,6 +1,7 @@
 //! The config and the mode of a scope.
 
-use crate::annotations::{check_size, checked_metadata, checked_rule_set};
+use crate::annotations::{check_size, checked_metadata, checked_rule_set, validate_rules};
+use crate::coercion;
 use crate::error::{Error, Result, code};
 use corelog_schema::{Level, Policy};
 use serde::{Deserialize, Serialize};
@@ -25,8 +26,8 @@ const MEMBERS: [(&str, Check); 13] = [
     ("validateRules", flag),
     ("defaultMetadata", |_, value| checked_metadata(value)),
     ("overrideMetadata", |_, value| checked_metadata(value)),
-    ("defaultRuleSet", |_, value| checked_rule_set(value)),
-    ("overrideRuleSet", |_, value| checked_rule_set(value)),
+    ("defaultRuleSet", rule_set),
+    ("overrideRuleSet", rule_set),
 ];
 
 fn invalid(name: &str, allowed: &str) -> Error {
@@ -44,11 +45,16 @@ fn policy(name: &str, value: &Value) -> Result<Value> {
 }
 
 fn text(name: &str, value: &Value) -> Result<Value> {
-    value.is_string().then(|| value.clone()).ok_or_else(|| invalid(name, "a string"))
+    coercion::to_text(value).ok_or_else(|| invalid(name, "a string"))
 }
 
 fn flag(name: &str, value: &Value) -> Result<Value> {
-    value.is_boolean().then(|| value.clone()).ok_or_else(|| invalid(name, "true or false"))
+    coercion::to_flag(value).ok_or_else(|| invalid(name, "true or false"))
+}
+
+fn rule_set(_: &str, value: &Value) -> Result<Value> {
+    let rule_set = checked_rule_set(value)?;
+    validate_rules(&rule_set).map(|()| rule_set)
 }
 
 /// The members that a scope sets.
@@ -62,14 +68,14 @@ impl Config {
         Self(value)
     }
 
-    /// The known members of a request.
+    /// The known members of a request. One that is null is to be removed.
     pub fn of_request(request: &Value) -> Result<Self> {
         check_size(request)?;
         let mut members = Map::new();
         for (name, check) in MEMBERS {
             let given = if name == LEVEL { request.get("compatibility") } else { None };
-            if let Some(value) = given.into_iter().chain(request.get(name)).find(|value| !value.is_null()) {
-                members.insert(name.to_owned(), check(name, value)?);
+            if let Some(value) = given.into_iter().chain(request.get(name)).min_by_key(|value| value.is_null()) {
+                members.insert(name.to_owned(), if value.is_null() { Value::Null } else { check(name, value)? });
             }
         }
         if members.is_empty() {
@@ -91,8 +97,15 @@ impl Config {
         self.text("compatibilityPolicy").and_then(Policy::from_name).unwrap_or_default()
     }
 
-    pub(crate) fn normalizes(&self) -> bool {
-        self.0.get("normalize") == Some(&Value::Bool(true))
+    pub(crate) fn flag(&self, name: &str) -> Option<bool> {
+        self.0.get(name)?.as_bool()
+    }
+
+    /// Whether it adds metadata or rules to schemas.
+    pub(crate) fn annotates(&self) -> bool {
+        ["defaultMetadata", "overrideMetadata", "defaultRuleSet", "overrideRuleSet"]
+            .iter()
+            .any(|it| self.0.contains_key(*it))
     }
 }
 

@@ -1,12 +1,17 @@
 //! A registered schema, as it is kept: unparsed.
 
 use crate::annotations::{self, value_bytes};
+use crate::error::Error;
 use corelog_schema::Format;
 use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::atomic::AtomicU32;
+
+/// The metadata property in which a schema has its own version number.
+const VERSION_PROPERTY: &str = "confluent:version";
 
 /// A version of another subject that a schema uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -16,6 +21,7 @@ pub struct Reference {
     /// Unless it is qualified, it is in the context of the schema.
     pub subject: String,
     /// In a request, -1 is the latest.
+    #[serde(deserialize_with = "crate::coercion::unquoted")]
     pub version: i32,
 }
 
@@ -57,6 +63,51 @@ impl Extras {
     pub fn has_annotations_of(&self, other: &Self) -> bool {
         annotations::are_equal(self.metadata.as_ref(), other.metadata.as_ref())
             && annotations::are_equal(self.rule_set.as_ref(), other.rule_set.as_ref())
+    }
+
+    /// A property of the metadata.
+    pub fn property(&self, name: &str) -> Option<&str> {
+        self.metadata.as_ref()?["properties"][name].as_str()
+    }
+
+    pub fn version_property(&self) -> Option<&str> {
+        self.property(VERSION_PROPERTY)
+    }
+
+    pub fn with_version_property(&self, number: Option<i32>) -> Self {
+        let layer = serde_json::json!({ "properties": { VERSION_PROPERTY: number.map(|it| it.to_string()) } });
+        let metadata = annotations::merge([self.metadata.as_ref(), Some(&layer), None]);
+        Self { metadata: metadata.as_ref().map(annotations::without_nulls), ..self.clone() }
+    }
+
+    /// Whether a request with `wanted` means the version `number`, which has these. It need not know that number.
+    pub fn are_meant_by(&self, wanted: &Self, number: i32) -> bool {
+        match (wanted.version_property(), self.version_property()) {
+            (None, Some(_)) => self.with_version_property(None).has_annotations_of(wanted),
+            (Some(_), None) => self.with_version_property(Some(number)).has_annotations_of(wanted),
+            _ => self.has_annotations_of(wanted),
+        }
+    }
+
+    /// The names that `validateFields` keeps from being used.
+    pub fn reserved_fields(&self) -> BTreeSet<&str> {
+        self.property("confluent:reserved")
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim)
+            .filter(|it| !it.is_empty())
+            .collect()
+    }
+
+    /// An estimate of their memory.
+    fn bytes(&self) -> usize {
+        let references = self.references.iter().map(|it| 160 + it.name.len() + 2 * it.subject.len());
+        references.chain(self.metadata.iter().chain(&self.rule_set).map(value_bytes)).sum()
+    }
+
+    /// The cost of comparing them with others.
+    pub fn steps(&self) -> usize {
+        self.bytes() / 8
     }
 
     /// The guid of a schema with this text.
@@ -148,8 +199,24 @@ impl StoredSchema {
 
     /// An estimate of its memory, with its entries in the image's indexes.
     pub(crate) fn bytes(&self) -> usize {
-        let references = self.references().iter().map(|it| 160 + it.name.len() + 2 * it.subject.len());
-        let annotations = self.metadata().into_iter().chain(self.rule_set()).map(value_bytes);
-        160 + self.text.len() + references.chain(annotations).sum::<usize>()
+        160 + self.text.len() + self.extras().bytes()
+    }
+
+    /// Refuses a `format` that is not served, unless it would leave the text as it is.
+    pub(crate) fn check_format(&self, format: &str) -> Result<(), Error> {
+        let may_have_extensions = || ["extend ", "extensions ", ") =", ")."].iter().any(|it| self.text.contains(it));
+        if self.format == Format::Protobuf && format.eq_ignore_ascii_case("ignore_extensions") && may_have_extensions()
+        {
+            return Err(Error::unsupported("format=ignore_extensions", "Ask for the whole schema"));
+        }
+        Ok(())
+    }
+
+    /// False only if its text has no inline tags.
+    pub(crate) fn may_have_tags(&self) -> bool {
+        match self.format {
+            Format::Protobuf => self.text.contains("_meta)") && self.text.contains("tags"),
+            Format::Avro | Format::Json => self.text.contains("confluent:tags"),
+        }
     }
 }

@@ -7,12 +7,11 @@ use crate::error::{Error, Result, code};
 use crate::queries::Reader;
 use crate::records::{Key, Record};
 use crate::{Change, Config, Image, Mode, Options, Query, VersionNumber};
-use corelog_base::{Instant, Offset, TimestampMs};
+use corelog_base::{Offset, TimestampMs};
 use corelog_record::BatchBuilder;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
-use std::cell::Cell;
 use std::collections::BTreeMap;
 
 struct SuperUser;
@@ -40,12 +39,12 @@ impl Topic {
     }
 
     fn change(&mut self, change: &Change) -> Result<Value> {
-        self.change_with_clock(|| Instant(0), change)
+        self.change_within(usize::MAX, change)
     }
 
-    fn change_with_clock(&mut self, clock: fn() -> Instant, change: &Change) -> Result<Value> {
+    fn change_within(&mut self, steps: usize, change: &Change) -> Result<Value> {
         let scope = &change.authorized_scope(&self.image, &SuperUser)?;
-        let decision = Budget::run(clock, |budget| {
+        let decision = Budget::run_within(steps, |budget| {
             Decider { image: &self.image, rights: &SuperUser, budget, scope, bytes_max: 1 << 30 }.decide(change)
         })?;
         decision.records.into_iter().for_each(|record| self.append(record));
@@ -190,14 +189,37 @@ fn a_deleted_context_keeps_its_ids_until_a_new_one_needs_its_place() {
     }
 }
 
-/// A second passes at each reading.
-fn fast_clock() -> Instant {
-    thread_local!(static SECONDS: Cell<u64> = const { Cell::new(0) });
-    Instant(SECONDS.replace(SECONDS.get() + 1) * 1_000_000_000)
+/// As after a start: `count` versions, none of them parsed, that import one file of 50 KB. Returns the next one too.
+fn with_large_import(count: i32) -> (Topic, Change) {
+    let (mut topic, references) = (Topic::default(), json!([{ "name": "c", "subject": "c", "version": 1 }]));
+    let common: String = (0..1200).map(|n| format!("message M{n} {{ optional string text = 1; }}")).collect();
+    topic.change(&register("c", json!({ "schemaType": "PROTOBUF", "schema": common }))).unwrap();
+    let version = |number: i32, id: i32| {
+        let schema = format!("import 'c'; message A {{ optional M{number} a = {number}; }}");
+        json!({ "id": id, "schemaType": "PROTOBUF", "schema": schema, "references": references })
+    };
+    (1..=count).for_each(|number| topic.append(Key::Schema("s".into(), number).with(&version(number, number + 1))));
+    (topic, register("s", version(count + 1, 0)))
 }
 
 #[test]
-fn a_request_that_runs_out_of_time_fails_instead_of_skipping_versions() {
+fn a_thousand_versions_share_one_parse_of_their_imports() {
+    let (mut topic, next) = with_large_import(999);
+    let config = Config::of_request(&json!({ "compatibility": "FULL_TRANSITIVE" })).unwrap();
+    topic.change(&Change::SetConfig { scope: "s".into(), config }).unwrap();
+    // Parsing the import for each version would take 200 million steps.
+    assert_eq!(topic.change_within(10_000_000, &next).unwrap()["version"], 1000);
+}
+
+#[test]
+fn a_search_that_runs_out_of_steps_goes_on_with_the_next_attempt() {
+    let (mut topic, next) = with_large_import(200);
+    let codes: Vec<_> = (0..10).map_while(|_| topic.change_within(300_000, &next).err()).map(|it| it.code).collect();
+    assert!((1..10).contains(&codes.len()) && codes.iter().all(|it| *it == code::BUSY), "{codes:?}");
+}
+
+#[test]
+fn a_request_that_runs_out_of_steps_fails_instead_of_skipping_versions() {
     let (mut topic, schema) =
         (Topic::default(), |note: i32| json!({ "schema": json!({ "type": "int", "note": note }).to_string() }));
     for note in 0..10 {
@@ -208,7 +230,7 @@ fn a_request_that_runs_out_of_time_fails_instead_of_skipping_versions() {
     let code = |topic: &Topic, query: &Query| {
         let (image, options) = (&topic.image, &Options::default());
         let answer =
-            Budget::run(fast_clock, |budget| Reader { image, rights: &SuperUser, budget, options }.answer(query));
+            Budget::run_within(3, |budget| Reader { image, rights: &SuperUser, budget, options }.answer(query));
         answer.err().map(|error| error.code)
     };
     let check = Query::Compatibility { subject: "s".into(), number: None, request: request(), verbose: false };
@@ -216,8 +238,12 @@ fn a_request_that_runs_out_of_time_fails_instead_of_skipping_versions() {
     let config = Config::of_request(&json!({ "compatibility": "FULL_TRANSITIVE" })).unwrap();
     topic.change(&Change::SetConfig { scope: "s".into(), config }).unwrap();
     let lookup = |subject: &str| Query::Lookup { subject: subject.into(), request: request() };
+    // A first attempt parses a version that no request has needed before, which is progress.
+    assert_eq!(code(&topic, &lookup("t")), Some(code::BUSY));
     assert_eq!([check, lookup("s"), lookup("t")].map(|query| code(&topic, &query)), [Some(code::TOO_LARGE); 3]);
-    assert_eq!(topic.change_with_clock(fast_clock, &register("s", schema(10))).unwrap_err().code, code::TOO_LARGE);
+    for expected in [code::BUSY, code::TOO_LARGE] {
+        assert_eq!(topic.change_within(3, &register("s", schema(10))).unwrap_err().code, expected);
+    }
     assert_eq!(topic.change(&register("s", schema(10))).unwrap()["version"], 11);
 }
 

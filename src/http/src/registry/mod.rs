@@ -17,11 +17,12 @@ use corelog_ring::net::{self, Stream};
 use corelog_ring::runtime;
 use corelog_security::transport::Transport;
 use corelog_server::local::LocalNode;
-use http::header::{ACCEPT, CONTENT_TYPE, ORIGIN, RETRY_AFTER, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http::header::{ACCEPT, CONTENT_TYPE, HOST, ORIGIN, RETRY_AFTER, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use login::Logins;
 use routes::Route;
-use std::net::SocketAddr;
+use serde_json::json;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -76,6 +77,8 @@ async fn serve(node: &LocalNode, address: &AdminListener, config: RegistryConfig
         node: node.clone(),
         registry: Registry::of(node),
         hosts: HostCheck::with_names(&node.shared().config, names, bound_to.ip()),
+        page_hosts: config.hosts.clone(),
+        group: config.takeover_group.clone().unwrap_or_else(|| "schema-registry".to_owned()),
         logins: Logins::new(node, config),
         memory: BodyMemory(share.memory.part("bodies", (share.memory.limit() / 4).max(BODIES_BYTES_MIN))),
         uses_tls,
@@ -94,6 +97,10 @@ struct Api {
     node: LocalNode,
     registry: Rc<Registry>,
     hosts: HostCheck,
+    /// `corelog.registry.hosts`
+    page_hosts: Vec<String>,
+    /// Confluent's registry has the name of its group as its id.
+    group: String,
     logins: Logins,
     memory: BodyMemory,
     uses_tls: bool,
@@ -144,7 +151,7 @@ impl Api {
             let message = "The registry is not served under this host name. Add the name to corelog.registry.hosts.";
             return Err(Error::new(code::DENIED, message));
         }
-        check_sender(request.method(), request.headers())?;
+        check_sender(request.method(), request.headers(), &self.page_hosts)?;
         let caller = Caller::new(&self.node, connection.peer, principal);
         match caller.throttle_time() {
             Duration::ZERO => {}
@@ -154,6 +161,10 @@ impl Api {
         let (route, _body) = self.read(&caller, request).await?;
         let body = match route {
             Route::Fixed(body) => body.into(),
+            Route::ClusterIds => {
+                let clusters = json!({ "kafka-cluster": *self.node.shared().identity.cluster_id, "schema-registry-cluster": self.group });
+                json!({ "scope": { "path": [], "clusters": clusters } }).to_string().into()
+            }
             Route::Query(query, options) => self.registry.query(caller.clone(), query, options).await?,
             // The answer to a committed change is never refused for lack of memory.
             Route::Change(change) => return Ok(self.registry.change(caller, change).await?.into()),
@@ -183,13 +194,26 @@ fn busy(error: NoMemory) -> Error {
     Error::new(code::BUSY, error.to_string())
 }
 
-/// Keeps web pages from changing anything in the name of a browser's user.
-fn check_sender(method: &Method, headers: &HeaderMap) -> Result<(), Error> {
+/// Whether `Origin` has a listed name, or is the registry's own address. Any other name may be rebound to that address.
+fn is_own_page(headers: &HeaderMap, hosts: &[String]) -> bool {
+    let origin = headers.get(ORIGIN).and_then(|origin| Uri::try_from(origin.as_bytes()).ok());
+    let Some(authority) = origin.as_ref().and_then(Uri::authority) else { return false };
+    let name = authority.host().trim_matches(['[', ']']);
+    let is_address = name == "localhost" || name.parse::<IpAddr>().is_ok();
+    hosts.iter().any(|host| host.eq_ignore_ascii_case(name))
+        || (is_address && headers.get(HOST).is_some_and(|host| host == authority.as_str()))
+}
+
+/// Keeps foreign web pages from changing anything in the name of a browser's user.
+fn check_sender(method: &Method, headers: &HeaderMap, hosts: &[String]) -> Result<(), Error> {
     if matches!(*method, Method::GET | Method::HEAD) {
         return Ok(());
     }
-    if headers.contains_key(ORIGIN) {
-        return Err(Error::new(code::DENIED, "The registry takes no such request from a web page."));
+    // A page on another port of a listed host can send a POST without a type, and without asking first.
+    let needs_preflight = *method != Method::POST || headers.contains_key(CONTENT_TYPE);
+    if headers.contains_key(ORIGIN) && !(needs_preflight && is_own_page(headers, hosts)) {
+        let message = "A request of a web page needs a Content-Type, and the page's host in corelog.registry.hosts.";
+        return Err(Error::new(code::DENIED, message));
     }
     let Some(given) = headers.get(CONTENT_TYPE).filter(|_| *method != Method::DELETE) else { return Ok(()) };
     let given = given.to_str().unwrap_or_default().split(';').next().unwrap_or_default().trim();

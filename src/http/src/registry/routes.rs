@@ -12,10 +12,14 @@ use serde_json::Value;
 
 type Result<T> = std::result::Result<T, Error>;
 
+const VERSION: &str = concat!(r#"{"version":""#, env!("CARGO_PKG_VERSION"), r#"","commitId":"corelog"}"#);
+
 #[derive(Debug)]
 pub enum Route {
     /// With its response.
     Fixed(&'static str),
+    /// The ids of the Kafka cluster and of the registry.
+    ClusterIds,
     Query(Query, Options),
     Change(Change),
 }
@@ -84,11 +88,9 @@ impl Request<'_> {
             ("DELETE", []) => return change(Change::DeleteSubject { subject, permanent: self.flag("permanent")? }),
             ("GET", ["versions"]) => Query::Versions { subject },
             ("POST", ["versions"]) => {
-                return change(Change::Register {
-                    subject,
-                    request: self.schema()?,
-                    normalize: self.flag("normalize")?,
-                });
+                let mut request = self.schema()?;
+                request.response_format = self.text("format")?;
+                return change(Change::Register { subject, request, normalize: self.flag("normalize")? });
             }
             ("GET", ["versions", number]) => {
                 Query::Version { subject, number: version_number(number)?, part: Part::Whole }
@@ -103,8 +105,15 @@ impl Request<'_> {
             ("GET", ["versions", number, "referencedby"]) => {
                 Query::ReferencedBy { subject, number: version_number(number)? }
             }
+            ("POST", ["versions", _, "tags"]) => {
+                return Err(Error::unsupported("Editing tags", "Register the schema with its tags"));
+            }
             ("GET", ["metadata"]) => {
-                let properties = self.all("key")?.into_iter().zip(self.all("value")?).collect();
+                let (keys, values) = (self.all("key")?, self.all("value")?);
+                if keys.len() != values.len() {
+                    return Err(Error::new(400, "Each parameter key needs one parameter value."));
+                }
+                let properties = keys.into_iter().zip(values).collect();
                 Query::WithMetadata { subject, properties }
             }
             (_, [] | ["versions" | "metadata"] | ["versions", _]) => return Err(wrong_method()),
@@ -122,7 +131,19 @@ impl Request<'_> {
             Guid::parse(guid).map(|guid| Query::ByGuid { guid, part }).ok_or_else(not_found)
         };
         self.query(match rest {
-            [] => Query::Schemas { prefix: self.prefix()?, latest_only: self.flag("latestOnly")? },
+            [] => {
+                for name in ["resourceType", "associationType", "lifecycle"] {
+                    if self.text(name)?.is_some() {
+                        return Err(Error::unsupported(name, "The registry has no associations"));
+                    }
+                }
+                Query::Schemas {
+                    prefix: self.prefix()?,
+                    latest_only: self.flag("latestOnly")?,
+                    with_aliases: self.flag("aliases")?,
+                    rule_type: self.text("ruleType")?,
+                }
+            }
             ["types"] => return Ok(Route::Fixed(r#"["JSON","PROTOBUF","AVRO"]"#)),
             ["ids", id] => by_id(id, if self.flag("fetchMaxId")? { Part::WithMaxId } else { Part::Whole })?,
             ["ids", id, "schema"] => by_id(id, Part::Text)?,
@@ -141,11 +162,15 @@ impl Request<'_> {
             ("GET", "config") => return self.query(Query::Config { scope, inherits }),
             ("GET", _) => return self.query(Query::Mode { scope, inherits }),
             ("PUT", "config") => Change::SetConfig { scope, config: Config::of_request(&self.json()?)? },
-            ("PUT", _) => {
-                let mode = Mode::parse(self.json::<Value>()?["mode"].as_str().unwrap_or_default())?;
-                Change::SetMode { scope, mode, force: self.flag("force")? }
-            }
+            ("PUT", _) => match self.json::<Value>()?.get("mode") {
+                Some(Value::Null) => Change::DeleteMode { scope },
+                mode => {
+                    let mode = Mode::parse(mode.and_then(Value::as_str).unwrap_or_default())?;
+                    Change::SetMode { scope, mode, force: self.flag("force")? }
+                }
+            },
             ("DELETE", "config") => Change::DeleteConfig { scope },
+            ("DELETE", _) if self.flag("recursive")? => Change::DeleteModes { scope },
             ("DELETE", _) => Change::DeleteMode { scope },
             _ => return Err(wrong_method()),
         }))
@@ -155,7 +180,11 @@ impl Request<'_> {
         match (self.method, segments) {
             ("GET" | "POST", []) => Ok(Route::Fixed("{}")),
             ("GET", ["subjects"]) => self.query(Query::Subjects { prefix: self.prefix()? }),
-            ("GET", ["contexts"]) => self.query(Query::Contexts),
+            ("GET", ["contexts"]) => {
+                self.query(Query::Contexts { prefix: self.text("contextPrefix")?.unwrap_or_default() })
+            }
+            ("GET", ["v1", "metadata", "id"]) => Ok(Route::ClusterIds),
+            ("GET", ["v1", "metadata", "version"]) => Ok(Route::Fixed(VERSION)),
             ("DELETE", ["contexts", name]) => {
                 Ok(Route::Change(Change::DeleteContext { scope: names::qualify(&context_name(name), "") }))
             }
@@ -177,8 +206,9 @@ impl Request<'_> {
             let number = number.map_err(|_| Error::new(400, format!("The parameter {name} must be a number.")))?;
             Ok::<_, Error>(number.and_then(|number| usize::try_from(number).ok()))
         };
+        let negates_deleted = self.flag("deletedAsNegative")?;
         let options = Options {
-            shown: match (self.flag("deletedOnly")?, self.flag("deleted")?) {
+            shown: match (self.flag("deletedOnly")?, self.flag("deleted")? || negates_deleted) {
                 (true, _) => Shown::Deleted,
                 (false, true) => Shown::All,
                 (false, false) => Shown::Live,
@@ -186,6 +216,9 @@ impl Request<'_> {
             offset: number("offset")?.unwrap_or(0),
             limit: number("limit")?.filter(|limit| *limit > 0),
             format: self.text("format")?,
+            negates_deleted,
+            qualifies_references: self.text("referenceFormat")?.is_some_and(|it| it.eq_ignore_ascii_case("qualified")),
+            finds_tags: self.text("findTags")?.is_some(),
             normalize: self.flag("normalize")?,
         };
         Ok(Route::Query(query, options))
@@ -195,9 +228,9 @@ impl Request<'_> {
         names::qualify(self.context.as_deref().unwrap_or(DEFAULT_CONTEXT), name)
     }
 
-    /// Without a prefix or a context, all contexts.
+    /// Without a prefix or a context, all contexts. An empty prefix means the default context.
     fn prefix(&self) -> Result<String> {
-        let given = self.text("subjectPrefix")?.unwrap_or_else(|| ":*:".to_owned());
+        let given = parameter(self.query, "subjectPrefix")?.unwrap_or_else(|| ":*:".to_owned());
         Ok(if self.context.is_some() { self.qualified(given.strip_prefix(":*:").unwrap_or(&given)) } else { given })
     }
 

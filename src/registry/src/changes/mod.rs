@@ -6,10 +6,10 @@ mod settings;
 
 use crate::access::{Action, Rights};
 use crate::budget::Budget;
-use crate::candidate::SchemaRequest;
 use crate::error::{Error, Result, code};
 use crate::image::{Image, VersionNumber};
 use crate::records::Record;
+use crate::request::SchemaRequest;
 use crate::settings::{Config, Mode};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -34,7 +34,7 @@ pub enum Change {
     DeleteContext {
         scope: String,
     },
-    /// Members that `config` lacks stay as they are.
+    /// Members that `config` lacks stay as they are, and null ones are removed.
     SetConfig {
         scope: String,
         config: Config,
@@ -50,6 +50,10 @@ pub enum Change {
     DeleteMode {
         scope: String,
     },
+    /// That of a context, and those of its subjects.
+    DeleteModes {
+        scope: String,
+    },
 }
 
 impl Change {
@@ -61,7 +65,7 @@ impl Change {
             Self::DeleteVersion { .. } => "DeleteSchemaVersion",
             Self::DeleteContext { .. } => "DeleteSchemaContext",
             Self::SetConfig { .. } | Self::DeleteConfig { .. } => "AlterSchemaConfig",
-            Self::SetMode { .. } | Self::DeleteMode { .. } => "AlterSchemaMode",
+            Self::SetMode { .. } | Self::DeleteMode { .. } | Self::DeleteModes { .. } => "AlterSchemaMode",
         }
     }
 
@@ -81,7 +85,8 @@ impl Change {
             | Self::SetConfig { scope, .. }
             | Self::DeleteConfig { scope }
             | Self::SetMode { scope, .. }
-            | Self::DeleteMode { scope } => (Action::ChangeSettings, scope.clone()),
+            | Self::DeleteMode { scope }
+            | Self::DeleteModes { scope } => (Action::ChangeSettings, scope.clone()),
         };
         rights.require(action, &scope).map(|()| scope)
     }
@@ -118,6 +123,7 @@ impl Decider<'_> {
             Change::DeleteConfig { .. } => self.delete_config(),
             Change::SetMode { mode, force, .. } => self.set_mode(*mode, *force),
             Change::DeleteMode { .. } => self.delete_mode(),
+            Change::DeleteModes { .. } => self.delete_modes(),
         }
     }
 

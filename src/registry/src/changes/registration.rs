@@ -2,13 +2,15 @@
 
 use super::{Decider, Decision, not_permitted};
 use crate::access::Action;
-use crate::candidate::{Candidate, SchemaRequest, Spelling};
+use crate::candidate::{Candidate, Spelling};
 use crate::error::{Error, Result, code};
 use crate::image::{Subject, Version};
 use crate::names::{self, DEFAULT_CONTEXT};
 use crate::records::{Key, Record, SchemaView, version_record};
+use crate::request::SchemaRequest;
 use crate::settings::Mode;
-use crate::stored::{Extras, SchemaKey, StoredSchema};
+use crate::stored::{Extras, Guid, SchemaKey, StoredSchema};
+use corelog_schema::Strictness;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -24,8 +26,10 @@ enum Search<'a> {
 impl<'a> Decider<'a> {
     /// The response to a registration that needs no write, which any broker can give.
     pub fn registered(&self, request: &'a SchemaRequest, normalize: bool) -> Result<Option<Value>> {
-        match self.search(request, normalize) {
-            Ok(Search::Registered(version)) => Ok(Some(response(version.number, &version.schema))),
+        let readable = self.subject().map(|it| self.rights.readable_versions(self.image, self.budget, it));
+        let Some(readable) = readable.filter(|versions| !versions.is_empty()) else { return Ok(None) };
+        match self.search(readable, request, normalize) {
+            Ok(Search::Registered(version)) => self.response(request, version.number, &version.schema).map(Some),
             Err(error) if error.code == code::DENIED => Err(error),
             // The leader may know a reference that this broker does not.
             Ok(Search::New(_)) | Err(_) => Ok(None),
@@ -33,16 +37,18 @@ impl<'a> Decider<'a> {
     }
 
     pub(super) fn register(&self, request: &'a SchemaRequest, normalize: bool) -> Result<Decision> {
-        let candidate = match self.search(request, normalize)? {
+        let versions = self.subject().into_iter().flat_map(Subject::versions).collect();
+        let candidate = match self.search(versions, request, normalize)? {
             Search::Registered(Version { number, schema, .. }) => {
-                return Ok(Decision { records: Vec::new(), response: response(*number, schema), details: Value::Null });
+                let response = self.response(request, *number, schema)?;
+                return Ok(Decision { records: Vec::new(), response, details: Value::Null });
             }
             Search::New(candidate) => candidate,
         };
         names::check_subject(self.scope)?;
         self.require_writable()?;
         let (number, schema) = match (self.image.mode(self.scope), self.given_id(request)) {
-            (Mode::Import, Some(id)) => self.import(&candidate, id, given_version(request))?,
+            (Mode::Import, Some(id)) => self.import(&candidate, id, request)?,
             (Mode::Import, None) => {
                 return Err(not_permitted(format!(
                     "Subject '{}' is in import mode: the request needs an id.",
@@ -55,7 +61,7 @@ impl<'a> Decider<'a> {
                     self.scope
                 )));
             }
-            (_, None) => self.evolve(&candidate, given_version(request))?,
+            (_, None) => self.evolve(&candidate, request)?,
         };
         self.require_room(schema.bytes())?;
 
@@ -65,7 +71,7 @@ impl<'a> Decider<'a> {
         }
         records.push(version_record(self.scope, number, &schema, false));
         let details = json!({ "version": number, "id": schema.id() });
-        Ok(Decision { records, response: response(number, &schema), details })
+        Ok(Decision { records, response: self.response(request, number, &schema)?, details })
     }
 
     /// At the limit, a new context takes the place of a deleted one.
@@ -93,16 +99,31 @@ impl<'a> Decider<'a> {
         request.id.filter(|id| *id > 0 || (*id == 0 && self.image.mode(self.scope) == Mode::Import))
     }
 
-    fn search(&self, request: &'a SchemaRequest, normalize: bool) -> Result<Search<'a>> {
-        let (id, number) = (self.given_id(request), given_version(request));
-        let fits = |it: &&Version| id.is_none_or(|id| id == it.schema.id()) && number.is_none_or(|n| n == it.number);
-        let versions: Vec<_> = self.subject().into_iter().flat_map(Subject::live).filter(fits).collect();
-        if let Some(version) = self.budget.limit(versions.iter().rev()).find(|version| request.repeats(&version.schema))
-        {
+    fn search(
+        &self,
+        mut versions: Vec<&'a Version>,
+        request: &'a SchemaRequest,
+        normalize: bool,
+    ) -> Result<Search<'a>> {
+        let (latest, is_import) =
+            (self.subject().and_then(Subject::latest), self.image.mode(self.scope) == Mode::Import);
+        request.check_tags(latest)?;
+        // The version -1 asks for the schema to be the latest, even if an earlier version has it.
+        let latest_number = latest.filter(|_| request.version == Some(-1) && !is_import).map(|it| it.number);
+        let (id, number) = (self.given_id(request), given_version(request).or(latest_number));
+        versions.retain(|it| {
+            !it.is_deleted && id.is_none_or(|id| id == it.schema.id()) && number.is_none_or(|n| n == it.number)
+        });
+        // A version from before the config's metadata and rules does not count.
+        let must_merge = !is_import && self.image.config(self.scope).annotates();
+        if !must_merge && let Some(version) = request.find_repeated(self.budget, &versions) {
             return Ok(Search::Registered(version));
         }
         let candidate = Candidate::new(self.image, self.rights, self.budget, self.scope, request, normalize)?;
-        let found = candidate.find_annotated(&versions, Spelling::Own);
+        let found = match must_merge {
+            true => candidate.find_merged(&versions, Spelling::Own),
+            false => candidate.find_annotated(&versions, Spelling::Own),
+        };
         Ok(found.map_or_else(|| Search::New(Box::new(candidate)), Search::Registered))
     }
 
@@ -112,12 +133,10 @@ impl<'a> Decider<'a> {
             .ok_or_else(|| not_permitted(format!("Subject '{}' has no version numbers left.", self.scope)))
     }
 
-    fn evolve(&self, candidate: &Candidate<'_>, given_version: Option<i32>) -> Result<(i32, Arc<StoredSchema>)> {
-        if let Some(flaw) = &candidate.flaw {
-            return Err(flaw.clone());
-        }
+    fn evolve(&self, candidate: &Candidate<'_>, request: &SchemaRequest) -> Result<(i32, Arc<StoredSchema>)> {
+        candidate.validate()?;
         let number = self.next_number()?;
-        if given_version.is_some_and(|given| given != number) {
+        if given_version(request).is_some_and(|given| given != number) {
             return Err(Error::invalid_schema(format!("the next version is {number}; another needs the mode IMPORT")));
         }
         let conflicts = candidate.conflicts_with_subject(self.subject());
@@ -128,18 +147,21 @@ impl<'a> Decider<'a> {
             );
             return Err(Error::new(code::INCOMPATIBLE, message));
         }
+        let is_numbered = request.version.is_some_and(|it| it != 0) || candidate.merged.version_property().is_some();
+        let extras =
+            if is_numbered { &candidate.merged.with_version_property(Some(number)) } else { &candidate.merged };
         let deleted = self.subject().into_iter().flat_map(Subject::versions).filter(|version| version.is_deleted);
-        let deleted = candidate.find(deleted, Spelling::Own, |extras| extras.has_annotations_of(&candidate.merged));
-        if let Some(schema) = deleted.map(|version| &version.schema).or_else(|| candidate.find_in_context()) {
+        let deleted = candidate.find(deleted, Spelling::Own, |it| it.schema.extras().has_annotations_of(extras));
+        if let Some(schema) = deleted.map(|version| &version.schema).or_else(|| candidate.find_in_context(extras)) {
             return Ok((number, schema.clone()));
         }
         let id = self.image.context(self.context()).map_or(0, |context| context.highest_id).checked_add(1);
         let id = id.ok_or_else(|| not_permitted(format!("The context '{}' has no ids left.", self.context())))?;
-        Ok((number, new_schema(id, candidate, &candidate.merged)))
+        Ok((number, new_schema(id, candidate, candidate.text(), extras, None)))
     }
 
-    fn import(&self, candidate: &Candidate<'_>, id: i32, number: Option<i32>) -> Result<(i32, Arc<StoredSchema>)> {
-        let number = number.map_or_else(|| self.next_number(), Ok)?;
+    fn import(&self, candidate: &Candidate<'_>, id: i32, request: &SchemaRequest) -> Result<(i32, Arc<StoredSchema>)> {
+        let number = given_version(request).map_or_else(|| self.next_number(), Ok)?;
         if let Some(other) = self.subject().and_then(|it| it.version(number)).filter(|it| it.schema.id() != id) {
             let (subject, other) = (self.scope, other.schema.id());
             return Err(not_permitted(format!("Version {number} of subject '{subject}' exists, with the id {other}.")));
@@ -148,7 +170,8 @@ impl<'a> Decider<'a> {
             None => {
                 // Ids belong to the whole context: this one may be its last, or that of another user's deleted schema.
                 self.rights.require(Action::ChangeSettings, &names::qualify(self.context(), ""))?;
-                Ok((number, new_schema(id, candidate, &candidate.given)))
+                let guid = request.guid.as_deref().map(|guid| self.imported_guid(candidate, guid)).transpose()?;
+                Ok((number, new_schema(id, candidate, candidate.imported_text(), &candidate.given, guid)))
             }
             Some(old) if candidate.is(old) && old.extras().has_annotations_of(&candidate.given) => {
                 Ok((number, old.clone()))
@@ -158,6 +181,38 @@ impl<'a> Decider<'a> {
             }
         }
     }
+
+    fn imported_guid(&self, candidate: &Candidate<'_>, text: &str) -> Result<Guid> {
+        let guid = Guid::parse(text).ok_or_else(|| Error::invalid_schema("its guid is not a UUID"))?;
+        let is_same = |it: &StoredSchema| {
+            it.text() == candidate.imported_text()
+                && it.references() == candidate.given.references
+                && it.extras().has_annotations_of(&candidate.given)
+        };
+        match self.image.schema_by_guid(&guid) {
+            Some(other) if !is_same(other) && guid != candidate.given.guid(candidate.imported_text()) => {
+                Err(not_permitted(format!("Another schema has the guid {guid}.")))
+            }
+            _ => Ok(guid),
+        }
+    }
+
+    /// A client learns the metadata and rules that its schema has inherited from this response.
+    fn response(&self, request: &SchemaRequest, number: i32, schema: &StoredSchema) -> Result<Value> {
+        let is_whole = schema.metadata().is_some() || schema.rule_set().is_some() || request.response_format.is_some();
+        let mut response =
+            if is_whole { json!(SchemaView::of_schema(schema)) } else { json!({ "guid": schema.guid() }) };
+        if let Some(format) = &request.response_format {
+            schema.check_format(format)?;
+            let references = self.image.resolve(self.context(), schema.references())?;
+            let parsed =
+                self.image.parse_text(self.budget, schema.format, schema.text(), &references, Strictness::Lenient)?;
+            response["schema"] = parsed.formatted(format).as_deref().unwrap_or(schema.text()).into();
+        }
+        response["id"] = schema.id().into();
+        response["version"] = number.into();
+        Ok(response)
+    }
 }
 
 fn given_version(request: &SchemaRequest) -> Option<i32> {
@@ -165,17 +220,13 @@ fn given_version(request: &SchemaRequest) -> Option<i32> {
 }
 
 /// Only for its record: the image makes its own from that.
-fn new_schema(id: i32, candidate: &Candidate<'_>, extras: &Extras) -> Arc<StoredSchema> {
-    let (key, text) = (SchemaKey { context: 0, id }, candidate.text().to_owned());
-    Arc::new(StoredSchema::new(key, candidate.parsed.format(), text, extras.clone(), None))
-}
-
-/// A client learns the metadata and rules that its schema has inherited from this response.
-fn response(number: i32, schema: &StoredSchema) -> Value {
-    let has_annotations = schema.metadata().is_some() || schema.rule_set().is_some();
-    let mut response =
-        if has_annotations { json!(SchemaView::of_schema(schema)) } else { json!({ "guid": schema.guid() }) };
-    response["id"] = schema.id().into();
-    response["version"] = number.into();
-    response
+fn new_schema(
+    id: i32,
+    candidate: &Candidate<'_>,
+    text: &str,
+    extras: &Extras,
+    guid: Option<Guid>,
+) -> Arc<StoredSchema> {
+    let key = SchemaKey { context: 0, id };
+    Arc::new(StoredSchema::new(key, candidate.parsed.format(), text.to_owned(), extras.clone(), guid))
 }

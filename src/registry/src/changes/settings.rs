@@ -19,6 +19,7 @@ impl Decider<'_> {
         let old = self.image.own_config(self.scope);
         let mut config = old.cloned().unwrap_or_default();
         config.0.extend(given.0.clone());
+        config.0.retain(|_, value| !value.is_null());
         let mut records = Vec::new();
         if old != Some(&config) {
             self.require_room(given.0.values().map(value_bytes).sum())?;
@@ -63,6 +64,17 @@ impl Decider<'_> {
         let own = self.image.own_mode(self.scope);
         let response = json!({ "mode": own.unwrap_or_else(|| self.image.mode(self.scope)).name() });
         self.delete_setting(&Key::Mode(self.scope.to_owned()), own.is_some(), response)
+    }
+
+    pub(super) fn delete_modes(&self) -> Result<Decision> {
+        let mut decision = self.delete_mode()?;
+        let is_within = |it: &&str| *it != self.scope && names::split(it).0 == names::split(self.scope).0;
+        for subject in self.image.scopes_with_mode().filter(is_within).filter(|_| !names::is_subject(self.scope)) {
+            self.rights.require(Action::ChangeSettings, subject)?;
+            decision.records.extend(self.image.tombstones(&Key::Mode(subject.to_owned())));
+        }
+        decision.details["recursive"] = true.into();
+        Ok(decision)
     }
 
     fn delete_setting(&self, key: &Key, is_set: bool, response: Value) -> Result<Decision> {

@@ -294,6 +294,15 @@ impl Image {
         alias.map_or_else(|| subject.to_owned(), |alias| names::qualify(names::split(subject).0, alias))
     }
 
+    /// The subjects that stand for another.
+    pub(crate) fn aliases(&self) -> impl Iterator<Item = &str> {
+        self.configs.iter().filter(|(_, config)| config.text(ALIAS).is_some()).map(|(name, _)| &**name)
+    }
+
+    pub(crate) fn scopes_with_mode(&self) -> impl Iterator<Item = &str> {
+        self.modes.iter().map(|(scope, _)| &**scope)
+    }
+
     pub(crate) fn own_mode(&self, scope: &str) -> Option<Mode> {
         self.modes.get(scope).copied()
     }

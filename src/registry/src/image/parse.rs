@@ -1,11 +1,12 @@
 //! Parses stored schemas when they are needed, with their references.
 
 use super::Image;
+use crate::budget::Budget;
 use crate::error::{Error, Result, code};
 use crate::names;
 use crate::stored::{Reference, SchemaKey, StoredSchema};
 use corelog_schema::limits::{REFERENCES_MAX, TEXT_BYTES_MAX};
-use corelog_schema::{Schema, Strictness};
+use corelog_schema::{Format, ImportCache, Schema, Strictness};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -23,7 +24,10 @@ struct Entry {
 
 /// What was not used during a whole generation is dropped. Cores never take its lock.
 #[derive(Default)]
-pub(super) struct Cache(Mutex<Generations>);
+pub(super) struct Cache {
+    schemas: Mutex<Generations>,
+    imports: ImportCache,
+}
 
 #[derive(Default)]
 struct Generations {
@@ -34,7 +38,7 @@ struct Generations {
 
 impl Cache {
     fn lock(&self) -> MutexGuard<'_, Generations> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.schemas.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -95,15 +99,35 @@ pub(crate) fn missing_reference(subject: &str, version: i32) -> Error {
 impl Image {
     /// Parses a schema with its references, or finds it in a bounded cache. Call it off the cores.
     pub fn parse(&self, stored: &Arc<StoredSchema>) -> Result<Arc<Schema>> {
+        self.parse_within(&Budget::default(), stored)
+    }
+
+    /// The same, and charges the work.
+    pub(crate) fn parse_within(&self, budget: &Budget, stored: &Arc<StoredSchema>) -> Result<Arc<Schema>> {
         if let Some(parsed) = self.parsed.lock().get(stored) {
             return Ok(parsed);
         }
         let references = self.resolve(self.context_of(stored), stored.references())?;
-        let parsed = Arc::new(Schema::parse(stored.format, stored.text(), &references, Strictness::Lenient)?);
+        let parsed =
+            Arc::new(self.parse_text(budget, stored.format, stored.text(), &references, Strictness::Lenient)?);
         let bytes = stored.text().len() + references.iter().map(|it| it.text.len()).sum::<usize>();
         let entry = Entry { stored: stored.clone(), parsed: parsed.clone(), bytes: bytes.max(ENTRY_BYTES_MIN) };
         self.parsed.lock().insert(entry);
         Ok(parsed)
+    }
+
+    /// Parses a schema that need not be stored. It shares its imports with those that are.
+    pub(crate) fn parse_text(
+        &self,
+        budget: &Budget,
+        format: Format,
+        text: &str,
+        references: &[corelog_schema::Reference<'_>],
+        strictness: Strictness,
+    ) -> Result<Schema> {
+        let parse =
+            |work: &mut usize| Schema::parse_counted(format, text, references, strictness, &self.parsed.imports, work);
+        Ok(budget.parsing(format, parse)?)
     }
 
     /// The texts of `references` and of all that those refer to, each before its users.

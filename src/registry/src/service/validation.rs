@@ -8,7 +8,7 @@ use crate::names;
 use crate::stored::{Guid, StoredSchema};
 use corelog_config::topic::SubjectNameStrategy;
 use corelog_record::schema_id::SchemaId;
-use corelog_ring::clock;
+
 use corelog_server::local::{Approval, ValidationError, ValidationRequest};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -28,8 +28,9 @@ impl Registry {
         }
         let judge = async |image: Arc<Image>| {
             let (approval, request) = (follower.approval(), request.clone());
-            let check = move || Budget::run(clock::mono, |budget| Ok(errors(&image, budget, &request)));
-            let errors = self.compute(&self.validating, check).await.map_err(unavailable)?.map_err(|_| too_slow())?;
+            let check = move || Budget::run(|budget| Ok(errors(&image, budget, &request)));
+            let errors =
+                self.compute(&self.validating, check).await.map_err(unavailable)?.map_err(|_| too_much_work())?;
             if errors.is_empty() { Ok(approval) } else { Err(ValidationError::Invalid(errors)) }
         };
         match judge(follower.loaded(request.deadline).await.map_err(unavailable)?).await {
@@ -42,9 +43,9 @@ impl Registry {
     }
 }
 
-fn too_slow() -> ValidationError {
+fn too_much_work() -> ValidationError {
     ValidationError::Unavailable(
-        "Checking the batch's schemas takes too long. Send fewer different ones in a batch.".into(),
+        "Checking the batch's schemas takes too many steps. Send fewer different ones in a batch.".into(),
     )
 }
 
@@ -64,14 +65,21 @@ fn not_framed(is_key: bool) -> String {
 fn errors(image: &Image, budget: &Budget, request: &ValidationRequest) -> Vec<(i32, String)> {
     let checked = budget.limit(request.uses.iter()).filter_map(|it| {
         let strategy = request.strategies[usize::from(!it.is_key)]?;
-        Some((it.index, check(image, &request.topic, strategy, it.is_key, it.id).err()?))
+        Some((it.index, check(image, budget, &request.topic, strategy, it.is_key, it.id).err()?))
     });
     let mut errors: Vec<_> = checked.take(ERRORS_MAX).collect();
     errors.sort();
     errors
 }
 
-fn check(image: &Image, topic: &str, strategy: SubjectNameStrategy, is_key: bool, id: SchemaId) -> Result<(), String> {
+fn check(
+    image: &Image,
+    budget: &Budget,
+    topic: &str,
+    strategy: SubjectNameStrategy,
+    is_key: bool,
+    id: SchemaId,
+) -> Result<(), String> {
     let (name, schemas): (_, Vec<_>) = match id {
         SchemaId::Null => return Ok(()),
         SchemaId::Missing => return Err(not_framed(is_key)),
@@ -80,16 +88,18 @@ fn check(image: &Image, topic: &str, strategy: SubjectNameStrategy, is_key: bool
     };
     let part = part(is_key);
     let is_registered = |schema: &Arc<StoredSchema>| {
-        let record_names = || image.parse(schema).map(|parsed| parsed.record_names()).unwrap_or_default();
+        let record_names =
+            || image.parse_within(budget, schema).map(|parsed| parsed.record_names()).unwrap_or_default();
         let subjects = match strategy {
             SubjectNameStrategy::Topic => vec![format!("{topic}-{part}")],
             SubjectNameStrategy::Record => record_names(),
             SubjectNameStrategy::TopicRecord => record_names().iter().map(|name| format!("{topic}-{name}")).collect(),
         };
+        budget.spend(subjects.iter().map(String::len).sum());
         let mut subjects = subjects.iter().map(|it| image.resolve_alias(&names::qualify(image.context_of(schema), it)));
         subjects.any(|subject| image.versions_with(schema, &subject).any(|version| !version.is_deleted))
     };
-    if schemas.into_iter().any(is_registered) {
+    if budget.limit(schemas.into_iter()).any(is_registered) {
         return Ok(());
     }
     // The producer may have no permission to read the schema, so the message tells nothing about it.

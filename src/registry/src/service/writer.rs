@@ -57,10 +57,11 @@ impl Registry {
         caller.api = change.name();
         let (change, deadline) = (Arc::new(change), after(CHANGE_TIMEOUT));
         let (image, _) = self.follower().recent(deadline).await?;
-        let scope = change.authorized_scope(&image, &caller)?;
-        if let Some(response) = self.registered(image, &caller, scope, &change).await? {
+        if let Some(response) = self.registered(image.clone(), &caller, &change).await? {
             return Ok(to_json(&response));
         }
+        change.authorized_scope(&image, &caller)?;
+        drop(image);
         let response = loop {
             let error = match self.attempt(&caller, &change, deadline).await {
                 Ok(response) => break response,
@@ -80,14 +81,10 @@ impl Registry {
         Ok(if response.is_null() { Vec::new() } else { to_json(&response) })
     }
 
-    /// Serializers register their schema at every start. That must work without the leader.
-    async fn registered(
-        &self,
-        image: Arc<Image>,
-        caller: &Caller,
-        scope: String,
-        change: &Arc<Change>,
-    ) -> Result<Option<Value>> {
+    /// Serializers register their schema at every start. That needs neither the leader nor the right to write.
+    async fn registered(&self, image: Arc<Image>, caller: &Caller, change: &Arc<Change>) -> Result<Option<Value>> {
+        let Change::Register { subject, .. } = &**change else { return Ok(None) };
+        let scope = image.resolve_alias(subject);
         if image.subject(&scope).is_none() {
             return Ok(None);
         }

@@ -67,6 +67,9 @@ fn subject(registry: &mut RegistryClient, name: &str) -> Result<Option<Value>, R
             let mut version = Definition::from_json(&found)?.to_json();
             (version["version"], version["id"], version["deleted"]) =
                 (number.into(), found["id"].clone(), is_deleted.into());
+            if let Some(guid) = found["guid"].as_str() {
+                version["guid"] = guid.into();
+            }
             versions.push(version);
         }
     }

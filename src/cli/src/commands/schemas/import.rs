@@ -28,6 +28,7 @@ struct Version<'a> {
     subject: &'a str,
     number: i64,
     id: i64,
+    guid: Option<&'a str>,
     is_deleted: bool,
     definition: Definition,
 }
@@ -93,6 +94,7 @@ fn read_versions(document: &Value) -> Option<Vec<Version<'_>>> {
                 subject,
                 number: version["version"].as_i64()?,
                 id: version["id"].as_i64()?,
+                guid: version["guid"].as_str(),
                 is_deleted: version["deleted"] == true,
                 definition: Definition::from_json(version).ok()?,
             });
@@ -184,6 +186,9 @@ fn apply<'a>(
         }
         let mut body = version.definition.to_json();
         (body["id"], body["version"]) = (version.id.into(), version.number.into());
+        if let Some(guid) = version.guid {
+            body["guid"] = guid.into();
+        }
         let path = format!("/subjects/{}/versions", encoded(version.subject));
         let answer = registry.call(Method::POST, &path, Some(&body)).map_err(|error| version.failure(error))?;
         if answer["id"] != version.id {

@@ -80,6 +80,8 @@ pub(super) fn subjects(
     prefix: Option<&str>,
     deleted: bool,
 ) -> Result<Vec<String>, RegistryError> {
+    // To the registry, an empty prefix means the default context.
+    let prefix = prefix.filter(|prefix| !prefix.is_empty());
     let filter = prefix.map(|prefix| format!("&subjectPrefix={}", encoded(prefix))).unwrap_or_default();
     let names = registry.get(&format!("/subjects?deleted={deleted}{filter}"))?;
     // Karapace ignores the parameter.

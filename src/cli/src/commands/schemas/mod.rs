@@ -4,6 +4,7 @@ mod export;
 mod import;
 mod inspect;
 mod submit;
+mod verify;
 
 use super::connect::load;
 use super::{Output, Streams, Style, Tool, ToolError};
@@ -50,6 +51,8 @@ enum Action {
     Export(export::Export),
     /// Registers the versions of an export with their ids
     Import(import::Import),
+    /// Parses every version before a takeover or an import; exits with 1 if it finds obstacles
+    Verify(verify::Verify),
 }
 
 /// What every action works with.
@@ -79,6 +82,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         Action::Check(check) => check.run(session),
         Action::Export(export) => export.run(session),
         Action::Import(import) => import.run(session),
+        Action::Verify(verify) => verify.run(session),
     }
 }
 
