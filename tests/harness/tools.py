@@ -65,6 +65,20 @@ class KafkaTools:
         self.process.wait(30)
 
 
+#: What the tools of Kafka 4.3 have no name for.
+NEWER_NAMES = {
+    "UNKNOWN(93): 0": "StreamsGroupTopologyDescriptionUpdate(93): 0 [usable: 0]",
+    "UNKNOWN(94): 0": "UnregisterController(94): 0 [usable: 0]",
+    "UNKNOWN 33": "4.4-IV2   ",
+}
+
+
+def with_newer_names(text):
+    for unknown, name in NEWER_NAMES.items():
+        text = text.replace(unknown, name)
+    return text
+
+
 def command_config(directory, address, properties):
     """The flags with which a tool connects with these client properties."""
     with tempfile.NamedTemporaryFile("w", suffix=".properties", dir=directory, delete=False) as file:

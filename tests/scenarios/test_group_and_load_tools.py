@@ -11,7 +11,7 @@ from harness.cluster import CORELOG as KIND
 from harness.observe import eventually
 from harness.paths import CORELOG, ROOT
 from harness.process import Running
-from harness.tools import KafkaTools, ours
+from harness.tools import KafkaTools, ours, with_newer_names
 from harness.wire import Connection
 
 
@@ -38,7 +38,7 @@ class Tools:
         for line in lines:
             theirs = self.kafka.run(*self.words(line.replace("@", "java")))
             mine = self.run(line.replace("@", "rust"), theirs.code)
-            assert shape(mine.out.replace("rust", "java")) == shape(theirs.out.replace("rust", "java")), (line, mine.err, theirs.err)
+            assert shape(mine.out.replace("rust", "java")) == shape(with_newer_names(theirs.out).replace("rust", "java")), (line, mine.err, theirs.err)
 
     def topic(self, name, records=0, partitions=1):
         self.run(f"topics --create --topic {name} --partitions {partitions}")

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from harness.node import Node, kafka
-from harness.paths import CORELOG, LONG, SCRATCH
+from harness.paths import CORELOG, LONG, SCRATCH, TOOLS_RELEASE
 from harness.process import die_with_us, run
 
 pytestmark = pytest.mark.corelog
@@ -109,7 +109,7 @@ def test_a_guarded_node_is_not_served_unguarded(make_node):
 
     def quotas():
         describe = ["--describe", "--entity-type", "clients"]
-        return run(kafka(node.release, "kafka.admin.ConfigCommand", "--bootstrap-server", node.address, *describe)).out
+        return run(kafka(TOOLS_RELEASE, "kafka.admin.ConfigCommand", "--bootstrap-server", node.address, *describe)).out
 
     def acls():
         return run(kafka(node.release, "org.apache.kafka.tools.AclCommand", "--bootstrap-server", node.address, "--list")).out
@@ -117,7 +117,7 @@ def test_a_guarded_node_is_not_served_unguarded(make_node):
     allow = ["--add", "--allow-principal", "User:bob", "--operation", "Read", "--topic", "t"]
     run(kafka(node.release, "org.apache.kafka.tools.AclCommand", "--bootstrap-server", node.address, *allow))
     alter = ["--alter", "--entity-type", "clients", "--entity-name", "c", "--add-config", "producer_byte_rate=1024"]
-    run(kafka(node.release, "kafka.admin.ConfigCommand", "--bootstrap-server", node.address, *alter))
+    run(kafka(TOOLS_RELEASE, "kafka.admin.ConfigCommand", "--bootstrap-server", node.address, *alter))
     before = acls(), quotas()
     assert "User:bob" in before[0] and "producer_byte_rate=1024" in before[1]
     node.stop()
@@ -141,7 +141,7 @@ def test_a_guarded_node_is_not_served_unguarded(make_node):
 @pytest.mark.timeout(600)
 def test_dump_log_prints_what_kafkas_tool_prints(make_node):
     """Every file of a directory that Apache Kafka wrote, with each decoder, on standard output and error."""
-    node = make_node()
+    node = make_node(release=TOOLS_RELEASE)
     node.format_by("kafka")
     node.start("kafka")
     node.tell("seed", "modern")

@@ -8,6 +8,9 @@ from harness.cluster import CORELOG, JAVA, wait_for
 from harness.observe import metric
 from harness.tiered import EARLIEST, LATEST_TIERED, Topic, health, plugin_properties, timestamp
 
+#: Aiven's plugin needs a class that Kafka 4.4 has moved.
+PLUGIN_RELEASE = "4.3.1"
+
 pytestmark = pytest.mark.corelog
 
 
@@ -37,6 +40,7 @@ def test_a_new_replica_copies_only_the_local_part_and_can_lead(make_cluster, tmp
 
 def test_both_kinds_of_broker_share_a_tiered_topic_and_a_node_changes_its_kind(make_cluster, tmp_path):
     cluster = make_cluster(JAVA, CORELOG, controllers=[CORELOG], **plugin_properties(tmp_path, 2))
+    cluster[1].release = cluster[2].release = PLUGIN_RELEASE
     cluster.start()
     # Each kind starts a replica from the segments of the other, and serves them.
     of_java, of_corelog = Topic(cluster, "java", [1]), Topic(cluster, "corelog", [2])
@@ -86,5 +90,6 @@ def test_a_rolling_upgrade_adopts_the_store_and_kafka_reads_the_result(make_clus
         cluster[node_id].restart()
         lead_in_turn([1, 2, 3])
     wait_for(lambda: {health(node)["status"] for node in cluster.brokers} == {"ok"}, lambda: [health(node) for node in cluster.brokers])
+    cluster[3].release = PLUGIN_RELEASE
     cluster[3].restart(JAVA)
     lead_in_turn([3, 1])

@@ -6,13 +6,14 @@ import signal
 import socket
 import subprocess
 import time
+from contextlib import closing
 
 import pytest
 
 from differential.batches import batch
 from harness.paths import CORELOG
 from harness.process import Running
-from harness.tools import KafkaTools, ours
+from harness.tools import KafkaTools, ours, with_newer_names
 from harness.wire import Connection
 
 
@@ -41,20 +42,6 @@ def server(broker):
     )
     assert sorted(read.out.splitlines()) == sorted(f"value {n}" for n in range(20)), read
     return flag
-
-
-#: What the tools of Kafka 4.3 have no name for.
-NEWER_NAMES = {
-    "UNKNOWN(93): 0": "StreamsGroupTopologyDescriptionUpdate(93): 0 [usable: 0]",
-    "UNKNOWN(94): 0": "UnregisterController(94): 0 [usable: 0]",
-    "UNKNOWN 33": "4.4-IV2   ",
-}
-
-
-def with_newer_names(text):
-    for unknown, name in NEWER_NAMES.items():
-        text = text.replace(unknown, name)
-    return text
 
 
 def compare(kafka, server, name, argv, unordered=False, errors=False):
@@ -135,7 +122,7 @@ READING = [
     ("broker-api-versions", []),
     ("features", ["describe"]),
     ("features", ["describe", "--node-id", "1"]),
-    ("features", ["version-mapping"]),
+    ("features", ["version-mapping", "--release-version", "4.3"]),
     ("features", ["version-mapping", "--release-version", "3.9-IV0"]),
     ("features", ["version-mapping", "--release-version", "4.1"]),
     ("features", ["version-mapping", "--release-version", "2.9"]),
@@ -181,6 +168,11 @@ UNORDERED = [
                          "2024-01-01T00:00:00.000", "--dry-run"]),
     ("consumer-groups", ["--reset-offsets", "--group", "readers", "--topic", "plain", "--by-duration", "PT0S", "--dry-run"]),
 ]
+
+
+def test_the_default_version_mapping_is_that_of_the_newest_kafka(server):
+    with closing(KafkaTools("4.4.0")) as newest:
+        compare(newest, server, "features", ["version-mapping"])
 
 
 def test_they_print_what_kafkas_tools_print(kafka, server):

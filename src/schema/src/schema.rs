@@ -21,6 +21,7 @@ pub struct Schema {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a schema is shared, not moved")]
 pub(crate) enum Model {
     Avro(Avro),
     Json(JsonSchema),

@@ -16,6 +16,7 @@ use serde_json::Value;
 
 /// Subjects and scopes are qualified. Brokers forward it as JSON, so later releases may only add to it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "one for each request")]
 pub enum Change {
     Register {
         subject: String,

@@ -79,7 +79,7 @@ fn dead_letters(cluster: &Cluster) -> Vec<i64> {
         let bytes = replica_log::bytes(node.machine, &format!("{DEAD_LETTER_TOPIC}-0"));
         for batch in record::batches(&bytes).map_while(Result::ok) {
             let headers = batch.records().map_while(Result::ok).flat_map(|record| record.headers.iter());
-            let values = headers.filter(|it| it.key == b"__dlq.errors.offset").filter_map(|it| it.value);
+            let values = headers.filter(|(key, _)| *key == b"__dlq.errors.offset").filter_map(|(_, value)| value);
             offsets.extend(values.filter_map(|text| str::from_utf8(text).ok()?.parse::<i64>().ok()));
         }
     }

@@ -141,7 +141,7 @@ async fn find_destination(
     if !config.takes_dead_letters {
         return Err(WriteError::NotEnabled);
     }
-    let partition = source_partition % (found.partition_count() as i32).max(1);
+    let partition = source_partition % found.partition_count().max(1);
     Ok((
         TopicIdPartition { topic_id: found.id, partition },
         config.max_message_bytes.min(config.segment_bytes) as usize,
