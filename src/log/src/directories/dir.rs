@@ -312,6 +312,15 @@ impl LogDir {
         self.checkpoints.update(partition, |it| it.set(LogStarts, it.get(LogStarts).or(Some(Offset::ZERO))));
     }
 
+    /// True if the checkpoint had an earlier start.
+    pub(crate) fn raise_log_start(&self, partition: &TopicPartition, start: Offset) -> bool {
+        let is_behind = self.checkpoint(partition).log_start < start;
+        if is_behind {
+            self.checkpoints.update(partition, |it| it.set(LogStarts, Some(start)));
+        }
+        is_behind
+    }
+
     /// After a truncation: the partition is clean up to `offset` at most.
     pub fn limit_cleaned(&self, partition: &TopicPartition, offset: Offset) {
         self.checkpoints.update(partition, |it| it.set(Cleaned, it.get(Cleaned).min(Some(offset))));

@@ -8,6 +8,7 @@ use crate::format::files::{
     PARTITION_METADATA, is_partition_metadata_lost, restore_partition_metadata, write_partition_metadata,
 };
 use crate::journal::Marker;
+use crate::recovery::found::start_after_deletion;
 use crate::recovery::loss::Expected;
 use crate::recovery::progress::Progress;
 use crate::recovery::recover::{Recovery, UnrecoveredLog};
@@ -110,6 +111,7 @@ impl LogDirs {
             if dir.was_clean() {
                 return Pending::Clean(wanted);
             }
+            checkpoint_deletions(dir, &wanted, threads);
             let mut found: Vec<Prepared> = parallel::for_each(threads, wanted, prepare).into_iter().flatten().collect();
             found.sort_by_key(|p| std::cmp::Reverse(p.bytes_to_check));
             Pending::Unclean(found)
@@ -309,6 +311,23 @@ impl LogDirs {
         set_aside_log(&left.2, &wanted.name, Cause::Move)?;
         left.1.forget(&wanted.name);
         left.1.write_checkpoints()
+    }
+}
+
+/// Opening a log removes the files that show a deletion which the checkpoint has missed. After a second crash, the deleted
+/// segments would then count as lost.
+fn checkpoint_deletions(dir: &LogDir, wanted: &[Wanted], threads: usize) {
+    // The other logs may start before their first segment.
+    let logs = wanted.iter().filter(|one| one.config.tiered.is_none() && !one.config.compact);
+    let raised = parallel::for_each(threads, logs.collect(), |one| {
+        // Opening the log reports an error.
+        let start = start_after_deletion(&dir.path().join(one.name.to_string())).ok().flatten();
+        start.is_some_and(|start| dir.raise_log_start(&one.name, start))
+    });
+    if raised.contains(&true)
+        && let Err(error) = dir.write_checkpoints()
+    {
+        tracing::warn!(dir = %dir.path().display(), %error, "cannot write the checkpoint files");
     }
 }
 

@@ -93,6 +93,29 @@ pub fn find(dir: &Path) -> io::Result<Found> {
     Ok(found)
 }
 
+/// Where a log begins, if the segments before that were being deleted. Changes nothing.
+pub(crate) fn start_after_deletion(dir: &Path) -> io::Result<Option<Offset>> {
+    let (mut deleted, mut kept) = (BTreeMap::new(), Vec::new());
+    for entry in fs::list_dir(dir, |_| false)? {
+        note_deleted(&entry.name, &mut deleted);
+        kept.extend(FileKind::parse(entry.name.trim_end_matches(SWAP_SUFFIX)));
+    }
+    // An index that no deletion explains stands for a lost segment.
+    kept.retain(|(kind, base)| {
+        *kind == FileKind::Log || (*kind == FileKind::OffsetIndex && deleted.get(base) != Some(&false))
+    });
+    let first = kept.into_iter().map(|(_, base)| base).min();
+    Ok(first.filter(|first| deleted.range(..*first).next().is_some()))
+}
+
+/// Adds a file to [`Found::deleted_segments`] if it belongs there.
+fn note_deleted(name: &str, deleted_segments: &mut BTreeMap<Offset, bool>) {
+    let deleted = name.strip_suffix(DELETED_SUFFIX).and_then(FileKind::parse);
+    if let Some((kind @ (FileKind::Log | FileKind::OffsetIndex), base)) = deleted {
+        *deleted_segments.entry(base).or_default() |= kind == FileKind::OffsetIndex;
+    }
+}
+
 /// Only segments and their indexes get a length.
 fn list(dir: &Path) -> io::Result<Vec<fs::DirEntry>> {
     fs::list_dir(dir, |name| FileKind::parse(name).is_some_and(|(kind, _)| kind != FileKind::Snapshot))
@@ -111,10 +134,7 @@ fn tidy(dir: &Path, entries: &[fs::DirEntry], deleted_segments: &mut BTreeMap<Of
     let mut swaps = false;
     for entry in entries.iter().filter(|e| !e.is_dir) {
         let name = entry.name.as_str();
-        let deleted = name.strip_suffix(DELETED_SUFFIX).and_then(FileKind::parse);
-        if let Some((kind @ (FileKind::Log | FileKind::OffsetIndex), base)) = deleted {
-            *deleted_segments.entry(base).or_default() |= kind == FileKind::OffsetIndex;
-        }
+        note_deleted(name, deleted_segments);
         let unfinished = is(name, SWAP_SUFFIX) && min_cleaned.is_some_and(|min| base(name).is_none_or(|b| b >= min));
         if is(name, DELETED_SUFFIX) && !is(name, CHECKPOINT_DELETED) || is(name, CLEANED_SUFFIX) || unfinished {
             disk::delete_auxiliary(&dir.join(name))?;

@@ -235,6 +235,28 @@ fn one_index_tells_a_start_after_a_crash_that_retention_took_the_first_segment()
 }
 
 #[test]
+fn a_second_crash_does_not_turn_a_deleted_segment_into_a_lost_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = dirs(&[dir.path()]);
+    let mut log = first.open_or_create(&wanted(0), now()).unwrap();
+    for _ in 0..2 {
+        append(&mut log, batch(1, 100, 0));
+        log.roll(now());
+    }
+    append(&mut log, batch(1, 100, 0));
+    first.dirs()[0].raise_log_start(log.partition(), Offset(1));
+    first.dirs()[0].write_checkpoints().unwrap();
+    rename_segments(log.dir(), &[Offset::ZERO, Offset(1)], Reason::Retention(Offset(2))).unwrap();
+    drop((log, first));
+    for crash in 1..=2 {
+        let restarted = dirs(&[dir.path()]);
+        restarted.open_ahead(vec![wanted(0)], 1, now(), || corelog_base::Instant(0));
+        assert_eq!(restarted.take_loss(&wanted(0).id), None, "after crash {crash}");
+        assert_eq!(restarted.dirs()[0].checkpoint(&wanted(0).name).log_start, Offset(2));
+    }
+}
+
+#[test]
 fn the_files_that_compaction_has_replaced_do_not_explain_a_missing_segment() {
     for (renamed, is_lost) in [(&[FileKind::Log][..], false), (&[FileKind::Log, FileKind::OffsetIndex], true)] {
         let dir = tempfile::tempdir().unwrap();
