@@ -93,7 +93,7 @@ impl Groups {
                 let request = || Request::Join(caller.clone(), request.clone());
                 self.answer_written(id, response.into(), request, step);
             }
-            Err(refusal) => step.answer(join_error(&request.member_id, refusal.code)),
+            Err(refusal) => step.answer(join_error("", refusal.code)),
         }
         true
     }
