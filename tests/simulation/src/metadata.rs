@@ -203,6 +203,13 @@ impl Metadata {
         let is_damaged = |node: &Node| node.id == *leader && node.losses.was_damaged(&self.name_of(id));
         if is_unclean || (is_election && nodes.iter().any(is_damaged)) {
             self.excuse_loss(id, (old, *leader), nodes, is_unclean && self.allows_unclean_elections);
+        } else if old.isr == [*leader] && new.isr.len() > 1 && nodes.iter().any(is_damaged) {
+            // A damaged last batch becomes a hole only when the leader appends after it.
+            let replicas = Vec::from_iter(nodes.iter().filter(|node| old.replicas.contains(&node.id)));
+            let name = self.name_of(id);
+            if nodes.iter().any(|node| node.id == *leader && losses::has_lost_only_copy(node, &replicas, &name)) {
+                self.excuse_loss(id, (old, *leader), nodes, false);
+            }
         }
     }
 
