@@ -145,7 +145,7 @@ fn several_changes_between_two_requests_name_each_topic_and_partition_once() {
     let mut random = StdRng::seed_from_u64(seed);
     let id_of = |number: u8| TopicIdPartition { topic_id: Uuid([number % 3; 16]), partition: i32::from(number / 3) };
     let (mut session, mut at_leader, mut logs) = (FetchSession::default(), BTreeMap::new(), BTreeMap::new());
-    for step in 0..2_000 {
+    for step in 1..=2_000 {
         let (epoch, offset) = (LeaderEpoch(0), Offset(step));
         let position = FetchPosition { leader_epoch: epoch, offset, last_fetched_epoch: epoch, log_start: offset };
         for _ in 0..random.random_range(0..8) {
