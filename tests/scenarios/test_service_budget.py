@@ -163,9 +163,11 @@ def test_the_console_charges_decompression_and_searches_to_its_share(make_broker
     ("JSON", "{}", lambda n: b"[" + b'{"a":1},' * n + b"1]"),
 ])
 def test_the_console_does_not_decode_a_record_beyond_its_share(make_broker, kind, schema, record):
-    node = make_broker(corelog_services_max_bytes=30 * MIB, **ADMIN, **REGISTRY).start(until="ready")
+    node = make_broker(corelog_services_max_bytes=30 * MIB, message_max_bytes=8 * MIB, **ADMIN, **REGISTRY).start(until="ready")
     prefix = b"\0" + Registry(node).register("t-value", schema, schemaType=kind).to_bytes(4, "big")
     create_topics(node, "t")
-    produce(node, "t", [prefix + record(count) for count in (100, 50_000)])
-    records = Console(node)("records", name="t", partition=0)["records"]
-    assert ["corelog.services.max.bytes" in str(it) for it in records] == [False, True]
+    # The large record fits the share of about 10 MiB, but not together with its decoding.
+    for count in 100, 500_000:
+        produce(node, "t", [prefix + record(count)])
+    records = [Console(node)("records", name="t", partition=0, offset=offset)["records"][0] for offset in (0, 1)]
+    assert ["decoding it takes more memory" in str(it) for it in records] == [False, True]
