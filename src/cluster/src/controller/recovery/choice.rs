@@ -166,7 +166,9 @@ fn safe_patience(replica: &Replica, all: &[Replica], best: Option<&Replica>, tim
         Log::Away if replica.failed_in_outage != Some(false) => timeouts.recovery,
         // All logs that are left were behind, and the first to return need not be the longest.
         Log::Away if !is_any_complete_left() => timeouts.recovery,
-        Log::Unreadable if replica.failed_in_outage != Some(false) || !is_any_complete_left() => for_unreadable,
+        // After the others' crashes, even a replica that left the ISR earlier may have the longest log.
+        Log::Unreadable if !has_intact_report => timeouts.recovery,
+        Log::Unreadable if replica.failed_in_outage != Some(false) => timeouts.unreadable,
         Log::Away | Log::Unreadable | Log::NeverReported => Duration::ZERO,
     }
 }
@@ -180,5 +182,29 @@ fn unclean_patience(replica: &Replica, best: &Replica, timeouts: Timeouts) -> Du
         Log::Starting if is_empty || failed_together => timeouts.recovery,
         Log::Away if is_empty && failed_together => timeouts.recovery,
         _ => Duration::ZERO,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_log_that_left_the_isr_earlier_is_awaited_if_the_others_have_crashed() {
+        let timeouts = Timeouts { recovery: Duration::from_secs(300), unreadable: Duration::from_secs(9) };
+        let crashed = Replica {
+            id: BrokerId(1),
+            log: Log::Reported(LogEnd { epoch: LeaderEpoch(0), offset: Offset(12) }),
+            standing: Standing::Eligible,
+            is_intact: false,
+            can_lead: true,
+            failed_in_outage: Some(true),
+        };
+        let (log, standing) = (Log::Unreadable, Standing::Other);
+        let unreadable = Replica { id: BrokerId(2), log, standing, failed_in_outage: Some(false), ..crashed };
+        let verdict = |first, waited| decide(&[first, unreadable], false, waited, timeouts);
+        assert_eq!(verdict(crashed, timeouts.unreadable), Verdict::Wait(vec![unreadable.id]));
+        assert_eq!(verdict(crashed, timeouts.recovery), Verdict::Elect(crashed.id));
+        assert_eq!(verdict(Replica { is_intact: true, ..crashed }, Duration::ZERO), Verdict::Elect(crashed.id));
     }
 }
