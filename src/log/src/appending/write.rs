@@ -381,14 +381,17 @@ impl Prelude {
         if self.syncs_topic_id {
             corelog_ring::fs::sync_file(&self.dir.join(PARTITION_METADATA))?;
         }
-        self.indexes.iter().chain(&self.txn_index).try_for_each(write_index)?;
+        self.indexes.iter().try_for_each(write_index)?;
         if let Some((path, bytes)) = self.snapshot {
             write_snapshot(&path, &bytes)?;
         }
         if let Some(text) = self.epochs {
             corelog_ring::fs::write_replacing(&self.dir.join(LEADER_EPOCH_CHECKPOINT), text.as_bytes())?;
         }
-        self.open.map(|(path, mode)| File::open(&path, mode)).transpose()
+        let segment = self.open.map(|(path, mode)| File::open(&path, mode)).transpose()?;
+        // Last, so that no lack of descriptors follows it: cutting the entries again takes one too.
+        self.txn_index.iter().try_for_each(write_index)?;
+        Ok(segment)
     }
 }
 
