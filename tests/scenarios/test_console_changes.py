@@ -125,7 +125,8 @@ def test_a_copy_needs_read_on_its_original_and_a_schema_write_on_its_topic(clust
     register = lambda subject: bob.status("register-schema", {"name": subject, "type": "AVRO", "schema": '"long"'})
     wait_for(lambda: register("public-value") == 200, "his ACL and the registry")
     assert register("private-value") == 403
-    wait_for(lambda: audit_lines(audit_file(cluster[1]), api="RegisterSchema", event="changed", principal="User:bob"), "the audit line")
+    writer = cluster.wait_for_leader("_schemas")
+    wait_for(lambda: audit_lines(audit_file(writer), api="RegisterSchema", event="changed", principal="User:bob"), "the audit line")
     copy = {"name": "public", "original_topic": "private", "original_partition": "0", "original_offset": "0", "value_format": "original"}
     assert [user.status("produce", copy) for user in (bob, alice)] == [403, 200]
 
