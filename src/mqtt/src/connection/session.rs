@@ -90,13 +90,19 @@ impl Connection {
         let State { mut shares, mut subscriptions, positions, outbound, inbound, .. } = state;
         let received = publish::resolve_intents(self.context(), inbound).await?;
         self.inbound.borrow_mut().received.extend(received.into_iter().map(|packet_id| (packet_id, None)));
-        let deliveries = delivery::load(&self.clients.fanout, outbound).await?;
         let is_allowed = |text: &str| {
             filter_of(text)
                 .is_some_and(|filter| self.clients.access.may_subscribe(&self.user, filter, share_name(text)))
         };
         subscriptions.retain(|it| is_allowed(&it.text));
         shares.retain(|it| is_allowed(&it.text));
+        let _followed = if outbound.iter().any(|(_, delivery)| delivery.is_some()) {
+            // A former leader's log ends before these messages, so they would pass for deleted ones.
+            self.subscriber.wait_for_positions(&subscriptions, &positions).await?
+        } else {
+            Vec::new()
+        };
+        let deliveries = delivery::load(&self.clients.fanout, outbound).await?;
         let (usage, user) = (&self.context().shared.sessions, self.subscriber.key.user());
         let bytes: usize = subscriptions.iter().map(|it| subscription_bytes(&it.text)).sum();
         // Half must fit: a session that once had all of the memory now has its stored state there too.

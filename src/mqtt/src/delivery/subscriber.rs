@@ -224,6 +224,17 @@ impl Subscriber {
         Ok(())
     }
 
+    /// Waits until this broker can read all that a stored session has been sent. The topics are followed while the result lives.
+    pub async fn wait_for_positions(
+        &self,
+        subscriptions: &[SavedSubscription],
+        positions: &Positions,
+    ) -> Result<Vec<Rc<Followed>>, Unavailable> {
+        let followed = self.fanout.follow(subscriptions.iter().map(|it| &*it.text));
+        self.reach(&followed, positions).await?;
+        Ok(followed)
+    }
+
     /// Waits until the core is not before `positions`, or a former leader here would repeat messages. If it stays so
     /// on a broker that is not cut off, the log has been truncated.
     async fn reach(&self, followed: &[Rc<Followed>], positions: &Positions) -> Result<(), Unavailable> {

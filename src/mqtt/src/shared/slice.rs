@@ -156,6 +156,7 @@ impl Slice {
         let orphans = assignments.into_iter().map(|it| (it.share_id, Assignment { is_orphaned: true, ..it }));
         self.orphans.replace(orphans.collect());
         self.forget_taken(&groups.sessions);
+        let _followed = self.subscriber.wait_for_positions(&subscriptions, &positions).await?;
         let unacknowledged = delivery::load(&groups.fanout, outbound).await?;
         self.subscriber.insert_at(0, unacknowledged.into_iter().filter_map(|(_, delivery)| delivery).collect());
         Ok(self.subscriber.resume(subscriptions, &positions).await?)
