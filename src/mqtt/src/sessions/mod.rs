@@ -11,6 +11,7 @@ mod operations;
 mod progress;
 mod record;
 mod replay;
+mod revoked;
 mod state;
 mod table;
 #[cfg(test)]
@@ -92,6 +93,7 @@ pub struct Sessions {
     table: RefCell<Table>,
     active: RefCell<IdMap<u64, Active>>,
     producers: fencing::Producers,
+    revoked: RefCell<revoked::RevokedHolders>,
     periods: RefCell<mappings::Periods>,
     /// The holders that have a record of their progress.
     with_progress: RefCell<BTreeSet<(Key, Holder)>>,
@@ -119,10 +121,11 @@ impl Sessions {
         let context = publishing.context.clone();
         let feed = Feed::new(context.clone(), MQTT_SESSIONS_TOPIC, Start::State);
         let (topic_id, table, active, next_due, is_taken_for_dead, members_changed) = Default::default();
-        let (producers, periods, with_progress, brokers_seen, observers, is_ready) = Default::default();
+        let (producers, revoked, periods, with_progress, brokers_seen, observers, is_ready) = Default::default();
         Rc::new(Self {
             context,
             producers,
+            revoked,
             periods,
             with_progress,
             brokers_seen,
@@ -407,6 +410,7 @@ impl Sessions {
     async fn publish_will(&self, key: &Key, id: u64, content: &Content) -> Result<(), Unavailable> {
         let Some((will, publisher)) = content.will.as_ref().zip(key.publisher()) else { return Ok(()) };
         let writer = self.active.borrow().get(&id).ok_or(Unavailable)?.revocation.writer();
+        tracing::debug!(?key, holder = ?self.holder(id), "publishing a will");
         Box::pin(self.publishing.publish_will(&will.message, (publisher, &writer))).await
     }
 

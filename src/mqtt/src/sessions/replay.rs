@@ -58,6 +58,7 @@ impl Sessions {
         if self.topic_id.replace(chunk.partition.topic_id) != chunk.partition.topic_id || chunk.next < chunk.from {
             self.revoke_all_here();
             self.producers.registered.take();
+            self.revoked.take();
             let table = self.table.take();
             for (key, _) in table.after(None) {
                 usage.replace_in_share(key.user(), table.user_bytes(key), 0);
@@ -124,17 +125,29 @@ impl Sessions {
                 }));
             }
             Auxiliary::Mapping(broker, process, period) => self.apply_mapping((broker, process), period),
-            Auxiliary::Notice(holder, _) if holder != self.holder(holder.id) => {}
             Auxiliary::Notice(holder, Notice::Revoke) => {
-                self.is_taken_for_dead.set(self.is_taken_for_dead.get() || self.is_active(holder.id));
-                self.revoke_here(holder.id);
+                self.revoked.borrow_mut().insert(holder);
+                if holder == self.holder(holder.id) {
+                    self.is_taken_for_dead.set(self.is_taken_for_dead.get() || self.is_active(holder.id));
+                    self.revoke_here(holder.id);
+                }
             }
+            Auxiliary::Notice(holder, _) if holder != self.holder(holder.id) => {}
             Auxiliary::Notice(holder, notice) => self.report(&Update::Notice(holder.id, &notice)),
         }
         Ok(())
     }
 
     fn apply_entry(&self, key: &Key, holder: Holder, offset: Offset, value: Option<Value>) {
+        let stored = value.as_ref().map(|it| (it.phase, it.epoch, it.replaces));
+        tracing::debug!(?key, ?holder, %offset, ?stored, "read a record of an MQTT session");
+        if value.is_none() {
+            self.revoked.borrow_mut().note_tombstone(holder);
+        } else if self.revoked.borrow().is_removed(holder) {
+            // Compaction would keep the late record in place of the first tombstone.
+            self.write(key, holder, None);
+            return;
+        }
         if holder == self.holder(holder.id) {
             self.apply_to_own(key, holder, offset, value.as_ref());
         }
