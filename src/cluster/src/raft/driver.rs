@@ -3,7 +3,7 @@
 use super::observer::{Action, Observer, ObserverConfig};
 use super::quorum::convert;
 use super::replica::{LastBatch, is_recovered_since};
-use crate::peer::{Backoff, Connection, Node, PeerError, before};
+use crate::peer::{Backoff, Cause, Connection, Node, PeerError, before};
 use corelog_base::Offset;
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_log::removal::deleted::remove_after;
@@ -106,6 +106,9 @@ impl<H: QuorumHost> Driver<H> {
         };
         // Only the exchange is cancelled, never a write.
         while let Some(action) = or(closing(), async { Some(driver.exchange(&log).await) }).await {
+            if matches!(action, Err(PeerError { cause: Cause::Disconnected(_), .. })) && driver.observer.reconnect() {
+                continue;
+            }
             let action = action.unwrap_or_else(|error| Action::Retry(driver.explain(&error)));
             log = match driver.perform_watched(action, log).await {
                 Err(ObserverError::Store(error)) if error.lacks_resources() && poll_once(closing()).await.is_some() => {

@@ -65,6 +65,8 @@ pub struct Observer {
     target_leads: bool,
     /// The target was named by another controller and has not answered as leader yet.
     redirected: bool,
+    /// The leader has answered a fetch since its connection last broke.
+    may_reconnect: bool,
     /// Counts through the known controllers.
     attempts: usize,
     epoch: LeaderEpoch,
@@ -80,6 +82,7 @@ impl Observer {
             target: Node { id: BrokerId::NONE, host: "".into(), port: 0 },
             target_leads: false,
             redirected: false,
+            may_reconnect: false,
             attempts: 0,
             epoch,
             high_watermark: Offset(-1),
@@ -123,6 +126,13 @@ impl Observer {
         (self.target_leads, self.redirected, self.download) = (false, false, None);
     }
 
+    /// After a broken connection: whether to try the same controller again at once. A search among all voters can take
+    /// so long that this broker is taken for crashed.
+    pub fn reconnect(&mut self) -> bool {
+        self.download = None;
+        std::mem::take(&mut self.target_leads) && std::mem::take(&mut self.may_reconnect)
+    }
+
     /// The fetch that continues a log at `end`.
     pub fn fetch(&self, version: i16, end: LogEnd, awaits_commit: bool) -> FetchRequest {
         let ObserverConfig { cluster_id, member, .. } = &self.config;
@@ -147,7 +157,7 @@ impl Observer {
     /// Handles the response to [`Self::fetch_again`]. A divergence or a snapshot is left to the next fetch.
     pub fn fetched_again(&mut self, batch: LastBatch, response: &FetchResponse) -> Action {
         let action = self.fetched(response);
-        (self.download, self.high_watermark) = (None, Offset(-1));
+        (self.download, self.high_watermark, self.may_reconnect) = (None, Offset(-1), false);
         match action {
             Action::Append { records, .. } => Action::Compare(batch, records),
             Action::Truncate(_) => Action::Continue,
@@ -205,7 +215,7 @@ impl Observer {
             return Action::Continue;
         }
         let high_watermark = Offset(partition.high_watermark);
-        self.high_watermark = self.high_watermark.max(high_watermark);
+        (self.high_watermark, self.may_reconnect) = (self.high_watermark.max(high_watermark), true);
         Action::Append { records: partition.records.as_ref().map(bytes_of).unwrap_or_default(), high_watermark }
     }
 

@@ -34,6 +34,18 @@ fn a_named_leader_counts_once_it_answers_and_stale_names_are_not_followed() {
 }
 
 #[test]
+fn the_leader_is_tried_once_more_after_a_broken_connection() {
+    let mut observer = observer();
+    assert!(!observer.reconnect());
+    for _ in 0..2 {
+        observer.fetched(&response(ErrorCode::None, 7, 3));
+        assert!(observer.reconnect());
+        assert_eq!((&*observer.target().host, observer.leader()), ("a", None));
+        assert!(!observer.reconnect());
+    }
+}
+
+#[test]
 fn the_search_goes_round_the_configured_controllers_and_the_logs_voters() {
     let mut observer = observer();
     for host in ["b", "voter", "a", "b"] {
