@@ -70,7 +70,7 @@ impl RemoteStorage {
         threads: Option<Threads>,
     ) -> std::result::Result<Self, String> {
         let keys = Arc::new(KeyRing::load(&config.encryption)?);
-        let store = Arc::new(Store::open(&config.store, executor)?);
+        let store = Arc::new(Store::open(&config.store, config.descriptors, executor)?);
         let share = part_of_memory(16).min(config.memory_bytes / 2).clamp(32 << 20, 512 << 20);
         let cache_bytes = config.cache.bytes.map_or(share, |bytes| bytes.min(part_of_memory(2)));
         let downloads = Downloads::new(store.clone(), keys.clone(), cache_bytes);

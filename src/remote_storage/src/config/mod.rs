@@ -40,6 +40,8 @@ pub struct StorageConfig {
     pub warnings: Vec<String>,
     /// What the default cache and the uploads may take together.
     pub memory_bytes: usize,
+    /// How many requests may be in progress, beside the parts of large uploads. Each takes a descriptor.
+    pub descriptors: usize,
     pub(crate) store: StoreConfig,
     pub(crate) upload: UploadConfig,
     pub(crate) encryption: EncryptionConfig,
@@ -134,7 +136,8 @@ impl StorageConfig {
         }
         match store.filter(|_| keys.errors.is_empty()) {
             Some(store) => {
-                Ok(Self { warnings: keys.warnings, memory_bytes: usize::MAX, store, upload, encryption, cache })
+                let (memory_bytes, descriptors) = (usize::MAX, usize::MAX);
+                Ok(Self { warnings: keys.warnings, memory_bytes, descriptors, store, upload, encryption, cache })
             }
             None => Err(ConfigError { sentences: keys.errors }),
         }

@@ -76,14 +76,25 @@ pub(crate) struct Store {
     connection: Connection,
     explainer: Arc<Explainer>,
     call_timeout: Option<Duration>,
+    reads_max: usize,
     reads: Semaphore,
     writes: Semaphore,
     other_requests: Semaphore,
 }
 
+/// How many reads may be in progress, and how many requests of each of the two other kinds.
+fn request_limits(descriptors: usize) -> (usize, usize) {
+    let requests = (descriptors / 6).clamp(1, REQUESTS_MAX);
+    (descriptors.saturating_sub(2 * requests).clamp(1, READS_MAX), requests)
+}
+
 impl Store {
     /// Sends no request, but reads files unless the store is in memory.
-    pub(crate) fn open(config: &StoreConfig, executor: impl FnOnce() -> Executor) -> std::result::Result<Self, String> {
+    pub(crate) fn open(
+        config: &StoreConfig,
+        descriptors: usize,
+        executor: impl FnOnce() -> Executor,
+    ) -> std::result::Result<Self, String> {
         let explainer = Arc::new(Explainer::new(config));
         let client = |client| Connection::Client(Box::new(client));
         let connection = match &config.backend {
@@ -96,6 +107,7 @@ impl Store {
                     .ok_or_else(|| format!("{}: memory:// exists only in tests", config.names.bucket))?,
             ),
         };
+        let (reads_max, requests_max) = request_limits(descriptors);
         Ok(Self {
             executor: executor(),
             counters: Counters::default(),
@@ -104,9 +116,10 @@ impl Store {
             connection,
             explainer,
             call_timeout: config.call_timeout,
-            reads: Semaphore::new(READS_MAX),
-            writes: Semaphore::new(REQUESTS_MAX),
-            other_requests: Semaphore::new(REQUESTS_MAX),
+            reads_max,
+            reads: Semaphore::new(reads_max),
+            writes: Semaphore::new(requests_max),
+            other_requests: Semaphore::new(requests_max),
         })
     }
 
@@ -234,7 +247,7 @@ impl Store {
 
     /// The fraction of the download permits that is unused, from 0 to 1.
     pub fn idle_read_ratio(&self) -> f64 {
-        self.reads.available_permits() as f64 / READS_MAX as f64
+        self.reads.available_permits() as f64 / self.reads_max as f64
     }
 
     /// An object that does not exist is no error.
@@ -306,5 +319,19 @@ impl Store {
             }
         });
         result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_in_progress_stay_within_the_descriptors() {
+        for descriptors in 4..300 {
+            let (reads, requests) = request_limits(descriptors);
+            assert!(reads > 0 && requests > 0 && reads + 2 * requests <= descriptors, "{descriptors}");
+        }
+        assert_eq!([192, usize::MAX].map(request_limits), [(READS_MAX, REQUESTS_MAX); 2]);
     }
 }

@@ -94,7 +94,8 @@ pub async fn open_store(shard: &Shard) -> Result<(), ConfigError> {
         return Ok(());
     }
     let mut config = StorageConfig::from_settings(&shard.shared.config.settings)?;
-    config.memory_bytes = shard.shared.service_budget.of(ServiceKind::TieredStorage).memory.limit();
+    let share = shard.shared.service_budget.of(ServiceKind::TieredStorage);
+    (config.memory_bytes, config.descriptors) = (share.memory.limit(), share.descriptors);
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let storage = RemoteStorage::start(config).await?;
     tracing::info!("tiered storage is at {}", storage.location());
