@@ -8,7 +8,6 @@ Starts its own node on loopback, in a directory under TMPDIR that it removes.
 import argparse
 import selectors
 import statistics
-import tempfile
 import time
 from collections import defaultdict
 from contextlib import ExitStack
@@ -76,7 +75,7 @@ def main() -> None:
     options = parser.parse_args()
     if min(options.partitions, options.connections, options.seconds) < 1:
         parser.error("--partitions, --connections and --seconds must be at least 1")
-    with tempfile.TemporaryDirectory() as directory, Node(options.corelog.resolve(), Path(directory)) as node:
+    with Node.start(options.corelog) as node:
         measure(node, options.partitions, options.connections, options.seconds)
 
 

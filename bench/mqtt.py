@@ -24,10 +24,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests"))
 
-from harness.broker import Broker
-from harness.jvm import QUICK
+from measure import cpu_seconds, export, percentile, running  # It makes the harness importable.
+
 from harness.mqtt import Client, packet, text
 from harness.process import die_with_us, free_port, run, until_listens
 
@@ -37,6 +36,8 @@ CONNECTING_MAX = 2000
 RETURNING_AT_ONCE = 50
 IP_BIND_ADDRESS_NO_PORT, SO_TIMESTAMPNS = 24, 35
 ACK_BYTES, CONNACK, SUBACK = 4, b"\x20\2\0\0", b"\x90\3\0\1\1"
+#: A line to print, and the figures that fill it.
+Result = tuple[str, dict[str, float]]
 
 
 @dataclass
@@ -50,8 +51,7 @@ class Server:
         return {"mqtt": self.port}
 
     def cpu_seconds(self) -> float:
-        """By the processes' CPU clocks, which have a finer grain than /proc."""
-        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.pids)
+        return cpu_seconds(*self.pids)
 
     def resident_bytes(self) -> int:
         return sum(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in self.pids) * os.sysconf("SC_PAGESIZE")
@@ -76,20 +76,18 @@ def server(kind: str, options: argparse.Namespace) -> Iterator[Server]:
     with ExitStack() as stack:
         directory, port = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=options.dir))), free_port()
         if kind == "corelog" or kind.startswith("shards="):
-            keys = {"listeners": f"PLAINTEXT://127.0.0.1:{free_port()}", "log.dirs": directory, "corelog.admin.listener": "",
-                    "corelog.mqtt.listener": f"127.0.0.1:{port}", **dict(text.split("=", 1) for text in options.property)}
+            keys = {"corelog.mqtt.listener": f"127.0.0.1:{port}", **dict(text.split("=", 1) for text in options.property)}
             keys |= {"corelog.shards": kind.removeprefix("shards=")} if kind != "corelog" else {}
-            yield listening(stack, [options.binary, *(word for key, value in keys.items() for word in ("--override", f"{key}={value}"))], port)
+            broker = stack.enter_context(running(options.binary, keys, directory))
+            until_listens(port, broker.process, broker.tail, within=120, pause=0.05)
+            yield Server(port, [broker.pid])
             return
         (directory / "conf").write_text(f"listener {port} 127.0.0.1\nallow_anonymous true\npersistence true\npersistence_location {directory}/\n"
                                         "max_queued_messages 0\nmax_inflight_messages 0\nset_tcp_nodelay true\nlog_dest none\nuser root\n")
         mosquitto = listening(stack, [shutil.which("mosquitto", path=f"{os.environ['PATH']}:/usr/sbin"), "-c", directory / "conf"], port)
         if kind == "bridge":
-            kafka = Broker(directory / "kafka")
-            command = kafka._kafka_command({"listeners": f"PLAINTEXT://{kafka.address}", "log.dirs": kafka.data})
-            # The tests' JVMs start quickly and never reach full speed.
-            command = [word for word in map(str, command) if word not in QUICK and not word.startswith("-XX:SharedArchiveFile")]
-            mosquitto.pids += listening(stack, command, kafka.port).pids
+            kafka = stack.enter_context(running(None, {}, directory))
+            mosquitto.pids.append(kafka.pid)
             run(["kcat", "-b", kafka.address, "-P", "-t", "mqtt"], input="creates the topic\n")
             source = start(stack, ["mosquitto_sub", "-h", "127.0.0.1", "-p", port, "-q", 1, "-t", "#", "-v"], stdout=subprocess.PIPE)
             sink = start(stack, ["kcat", "-b", kafka.address, "-P", "-t", "mqtt", "-K", " "], stdin=source.stdout)
@@ -145,7 +143,7 @@ class Devices:
             device.close()
 
 
-def publish(target: Server, options: argparse.Namespace, warm_up: float = 1) -> str:
+def publish(target: Server, options: argparse.Namespace, warm_up: float = 1) -> Result:
     """Each publisher has one message in flight."""
     with Devices(target.port, options.publishers) as devices:
         messages = {it: packet(0x32, text(f"sensors/{number}"), b"\0\1", PAYLOAD) for number, it in enumerate(devices.sockets)}
@@ -157,10 +155,10 @@ def publish(target: Server, options: argparse.Namespace, warm_up: float = 1) -> 
                 for descriptor, _ in devices.epoll.poll(1):
                     count += len(devices.receive(descriptor)) // ACK_BYTES
                     os.write(descriptor, messages[descriptor])
-        return f"{(target.cpu_seconds() - cpu) / count * 1e6:.1f} us of CPU per message, at {count / seconds:,.0f} a second"
+        return "{:.1f} us of CPU per message, at {:,.0f} a second", {"CPU µs each": (target.cpu_seconds() - cpu) / count * 1e6, "messages/s": count / seconds}
 
 
-def fan_out(target: Server, options: argparse.Namespace) -> str:
+def fan_out(target: Server, options: argparse.Namespace) -> Result:
     """QoS 1 on both sides."""
     with Devices(target.port, options.subscribers, lambda _: "news") as devices, Devices(target.port, 1, name="publisher") as publishers:
         (publisher,) = publishers.sockets
@@ -180,11 +178,11 @@ def fan_out(target: Server, options: argparse.Namespace) -> str:
                     device.send(b"\x40\2" + message[8:10])
                 publishers.receive(publisher)
                 time.sleep(0.05)
-        p99 = sorted(latencies)[len(latencies) * 99 // 100] / 1e6
-        return f"{(target.cpu_seconds() - cpu) / len(latencies) * 1e6:.1f} us of CPU per delivery, p99 {p99:.1f} ms"
+        p99 = percentile(latencies, 99) / 1e6
+        return "{:.1f} us of CPU per delivery, p99 {:.1f} ms", {"CPU µs per delivery": (target.cpu_seconds() - cpu) / len(latencies) * 1e6, "p99, ms": p99}
 
 
-def idle(target: Server, options: argparse.Namespace) -> str:
+def idle(target: Server, options: argparse.Namespace) -> Result:
     """Each device has a subscription of its own, and they ping at the rate that `--devices` have with a keep-alive of a minute."""
     connect = lambda: Devices(target.port, options.connected, lambda number: f"commands/{number}")
     with Devices(target.port, 1, lambda _: "warm-up"):
@@ -200,7 +198,8 @@ def idle(target: Server, options: argparse.Namespace) -> str:
         load, each = (target.cpu_seconds() - cpu) / elapsed, (target.resident_bytes() - memory) / options.connected
     began = time.monotonic()
     with connect():
-        return f"{each:,.0f} bytes each, {load:.1%} of a core; all reconnect in {time.monotonic() - began:.1f} s"
+        return "{:,.0f} bytes each, {:.1f}% of a core; all reconnect in {:.1f} s", {
+            "bytes each": each, "% of a core": load * 100, "all reconnect, s": time.monotonic() - began}
 
 
 def flood(target: Server, topics: Iterator[str], retain: bool = False) -> None:
@@ -229,7 +228,7 @@ def go_offline(target: Server, filters: list[str]) -> None:
         list(pool.map(subscribe, itertools.count(), filters))
 
 
-def come_back(target: Server, options: argparse.Namespace) -> str:
+def come_back(target: Server, options: argparse.Namespace) -> Result:
     topics = [f"commands/{number}" for number in range(options.subscribers)]
     go_offline(target, topics)
     began = target.cpu_seconds()
@@ -239,10 +238,10 @@ def come_back(target: Server, options: argparse.Namespace) -> str:
         cpu = target.cpu_seconds()
         with ThreadPoolExecutor(RETURNING_AT_ONCE) as pool:
             assert list(pool.map(lambda number: stack.enter_context(session(target, number)).receive().topic, range(len(topics)))) == topics
-        return f"{target.cpu_seconds() - cpu:.2f} s of CPU, after {cpu - began:.2f} s for the messages"
+        return "{:.2f} s of CPU, after {:.2f} s for the messages", {"CPU s": target.cpu_seconds() - cpu, "CPU s for the records": cpu - began}
 
 
-def broadcast(target: Server, _: argparse.Namespace) -> str:
+def broadcast(target: Server, _: argparse.Namespace) -> Result:
     """The devices read only the first bytes."""
     go_offline(target, ["firmware"] * 1500)
     with Client(target, version=4) as backend, ExitStack() as stack:
@@ -252,10 +251,10 @@ def broadcast(target: Server, _: argparse.Namespace) -> str:
             device = stack.enter_context(session(target, number, narrow=True))
             assert device.buffer or device.socket.recv(1)
             peak = max(peak, target.resident_bytes())
-        return f"{(peak - before) / 1e6:.0f} MB more"
+        return "{:.0f} MB more", {"more memory, MB": (peak - before) / 1e6}
 
 
-def retained(target: Server, options: argparse.Namespace) -> str:
+def retained(target: Server, options: argparse.Namespace) -> Result:
     flood(target, (f"fleet/{kind}/{number}" for number in range(options.devices) for kind in ("config", "state")), retain=True)
     with Client(target, version=4) as device:
         for numbers in (range(1), range(1, 501)):
@@ -263,10 +262,11 @@ def retained(target: Server, options: argparse.Namespace) -> str:
             for number in numbers:
                 device.subscribe(f"fleet/+/{number}")
                 device.payloads(2)
-        return f"{(time.monotonic() - began) / len(numbers) * 1e3:.2f} ms, and {(target.cpu_seconds() - cpu) / len(numbers) * 1e3:.2f} ms of CPU"
+        return "{:.2f} ms, and {:.2f} ms of CPU", {
+            "ms": (time.monotonic() - began) / len(numbers) * 1e3, "CPU ms": (target.cpu_seconds() - cpu) / len(numbers) * 1e3}
 
 
-def unmatched(target: Server, options: argparse.Namespace) -> str:
+def unmatched(target: Server, options: argparse.Namespace) -> Result:
     with Devices(target.port, 400, lambda number: f"commands/{number}"):
         for count in (options.records // 5, options.records):
             cpu = target.cpu_seconds()
@@ -274,7 +274,7 @@ def unmatched(target: Server, options: argparse.Namespace) -> str:
             # A SUBACK follows the matching of all earlier records.
             with Client(target) as last:
                 last.subscribe("end")
-        return f"{(target.cpu_seconds() - cpu) / count * 1e6:.2f} us of CPU per message"
+        return "{:.2f} us of CPU per message", {"CPU µs each": (target.cpu_seconds() - cpu) / count * 1e6}
 
 
 def main() -> None:
@@ -309,7 +309,9 @@ def main() -> None:
         print(title, flush=True)
         for kind in kinds:
             with server(kind, options) as target:
-                print(f"  {kind:10}{measure(target, options)}", flush=True)
+                line, figures = measure(target, options)
+            print(f"  {kind:10}{line.format(*figures.values())}", flush=True)
+            export(figures, f"{title}, 64 shards: " if kind == "shards=64" else f"{title}: ", "corelog" if "=" in kind else kind)
 
 
 if __name__ == "__main__":

@@ -4,25 +4,28 @@ import socket
 import struct
 import subprocess
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
+
+from measure import percentile, running  # It makes the harness importable.
+
+from harness.process import free_port
 
 SAMPLE_TOPIC = "probe"
 
 
 class Node:
-    def __init__(self, binary: Path, directory: Path) -> None:
-        self.binary, self.directory, self.port, self.admin_port = binary, directory, free_port(), free_port()
-        settings = {"listeners": f"PLAINTEXT://127.0.0.1:{self.port}", "log.dirs": directory / "data", "corelog.admin.listener": f"127.0.0.1:{self.admin_port}"}
-        overrides = [word for key, value in settings.items() for word in ("--override", f"{key}={value}")]
-        self.process = subprocess.Popen([binary, *overrides], cwd=directory, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    def __init__(self, binary: Path, directory: Path, port: int, admin_port: int) -> None:
+        self.binary, self.directory, self.port, self.admin_port = binary, directory, port, admin_port
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.process.terminate()
-        self.process.wait()
+    @classmethod
+    @contextmanager
+    def start(cls, binary: Path) -> Iterator[Self]:
+        admin_port = free_port()
+        with running(binary, {"corelog.admin.listener": f"127.0.0.1:{admin_port}"}) as broker:
+            yield cls(binary.resolve(), broker.directory, broker.port, admin_port)
 
     def connect(self) -> socket.socket:
         return socket.create_connection(("127.0.0.1", self.port))
@@ -61,11 +64,6 @@ class Producer:
         return time.perf_counter() - self.sent_at
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
-
-
 def produce_request(topic: str, partitions: int, batch: bytes) -> bytes:
     """A frame of Produce v3 with acks=all, and `batch` for each partition."""
     request = struct.pack(f">hhihhhiih{len(topic)}si", 0, 3, 0, -1, -1, -1, 30_000, 1, len(topic), topic.encode(), partitions)
@@ -74,4 +72,4 @@ def produce_request(topic: str, partitions: int, batch: bytes) -> bytes:
 
 
 def p99_us(latencies: list[float]) -> float:
-    return sorted(latencies)[len(latencies) * 99 // 100] * 1e6
+    return percentile(latencies, 99) * 1e6

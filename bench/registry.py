@@ -7,15 +7,14 @@ import os
 import socket
 import struct
 import sys
-import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
 
 if not 2 <= len(sys.argv) <= 3:
     sys.exit(__doc__)
-os.environ["CORELOG_BIN"] = str(Path(sys.argv[1]).resolve())
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests"))
+
+from measure import cpu_seconds, export, percentile, running  # It makes the harness importable.
 
 from harness.broker import Broker
 from harness.console import ask, create_topics
@@ -28,21 +27,16 @@ SECONDS = float(sys.argv[2]) if len(sys.argv) > 2 else 4.0
 VERSIONS, LOOKED_UP, ROUNDS = 100_000, 100, 4
 
 
-def cpu_ns(pid: int) -> int:
-    """Of all threads, also of those that have ended: the process's CPU clock, as clock_getcpuclockid names it."""
-    return time.clock_gettime_ns(~pid << 3 | 2)
-
-
 def measure(pid: int, request: Callable[[], None], seconds: float) -> tuple[float, float]:
     """The server's CPU time per request and the 99th percentile of the latency, in microseconds."""
     for _ in range(50):
         request()
     latencies: list[float] = []
-    before, end = cpu_ns(pid), time.monotonic() + seconds
+    before, end = cpu_seconds(pid), time.monotonic() + seconds
     while (began := time.monotonic()) < end:
         request()
         latencies.append(time.monotonic() - began)
-    return (cpu_ns(pid) - before) / len(latencies) / 1e3, sorted(latencies)[len(latencies) * 99 // 100] * 1e6
+    return (cpu_seconds(pid) - before) / len(latencies) * 1e6, percentile(latencies, 99) * 1e6
 
 
 def look_ups(name: str, port: int, pid: int) -> None:
@@ -57,6 +51,7 @@ def look_ups(name: str, port: int, pid: int) -> None:
 
         cpu, p99 = measure(pid, request, SECONDS)
     print(f"look-up by id, {name}: {cpu:.1f} us of CPU, p99 {p99:.0f} us")
+    export({"CPU µs": cpu, "p99, µs": p99}, "a look-up by id: ", name)
 
 
 def validation(broker: Broker) -> None:
@@ -79,6 +74,7 @@ def validation(broker: Broker) -> None:
             cpu[topic] += measure(broker.pid, request, SECONDS / ROUNDS)[0] / ROUNDS
     without, validated = cpu.values()
     print(f"produce: {without:.1f} us of CPU per batch, {validated:.1f} with validation: {validated / without:.2f} x")
+    export({"without validation": without, "with validation": validated}, "CPU µs per produced batch, ")
 
 
 def load(broker: Broker, text_bytes: int) -> None:
@@ -90,11 +86,12 @@ def load(broker: Broker, text_bytes: int) -> None:
     eventually(lambda: registry.request(f"GET /schemas/ids/{VERSIONS}")[0] == 200, "the load", 120)
     seconds, grown = time.monotonic() - began, (broker.resident_mib() - without) * (1 << 20)
     print(f"{VERSIONS} versions: ready {seconds:.2f} s after the start, {grown / 1e6:.0f} MB: {grown / text_bytes:.2f} x their text")
+    export({"ready after, s": seconds, "memory, MB": grown / 1e6, "their text, MB": text_bytes / 1e6}, f"{VERSIONS:,} versions: ")
 
 
 def main(broker: Broker) -> None:
     texts, records = many_versions(VERSIONS)
-    create_topics(broker.start(until="ready"), TOPIC, cleanup_policy="compact")
+    create_topics(broker, TOPIC, cleanup_policy="compact")
     send(broker, TOPIC, records[:LOOKED_UP])
     look_ups("corelog", Registry(broker.restart(until="ready", **REGISTRY)).port, broker.pid)
     if os.environ.get("KARAPACE"):
@@ -107,8 +104,5 @@ def main(broker: Broker) -> None:
 
 
 if __name__ == "__main__":
-    node = Broker(Path(tempfile.mkdtemp()), offsets_topic_num_partitions=1, group_initial_rebalance_delay_ms=0)
-    try:
+    with running(Path(sys.argv[1]), {"offsets.topic.num.partitions": 1, "group.initial.rebalance.delay.ms": 0}) as node:
         main(node)
-    finally:
-        node.remove()

@@ -9,12 +9,12 @@ import json
 import multiprocessing
 import random
 import subprocess
-import tempfile
 import time
 from pathlib import Path
 from urllib.parse import urlencode
 from urllib.request import ProxyHandler, build_opener
 
+from measure import export
 from node import SAMPLE_TOPIC, Node, Producer, p99_us, produce_request
 
 RECORD_BYTES = 1000
@@ -81,6 +81,7 @@ def measure(node: SearchedNode, request: bytes, name: str, query: dict[str, str]
             searcher.join()
         # The search's last request runs to its end.
         time.sleep(0.5)
+    export({"s": elapsed, "a producer's p99, relative to alone": p99_us(beside) / p99_us(alone)}, f"searching for a {name}: ")
     print(f"{name}: {size / 1e6:.0f} MB read in {elapsed:.2f} s; produce p99 {p99_us(alone):.0f} µs alone, "
           f"{p99_us(beside):.0f} µs beside the search ({p99_us(beside) / p99_us(alone):.2f} x)")
 
@@ -92,10 +93,10 @@ def main() -> None:
     parser.add_argument("--partitions", type=int, default=12)
     parser.add_argument("--seconds", type=float, default=2.5, help="of each of the producer's twelve turns")
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory, SearchedNode(options.corelog.resolve(), Path(directory)) as node:
+    with SearchedNode.start(options.corelog) as node:
         request = produce_request(SAMPLE_TOPIC, 1, node.sample_batch(RECORD_BYTES))
         node.fill("orders", options.partitions, options.megabytes * 1_000_000 // RECORD_BYTES)
-        subprocess.run(["sync", "--file-system", directory], check=True)
+        subprocess.run(["sync", "--file-system", node.directory], check=True)
         for name, query in QUERIES.items():
             measure(node, request, name, query, options.seconds)
 

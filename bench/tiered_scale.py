@@ -11,14 +11,13 @@ import tempfile
 import time
 from pathlib import Path
 
-os.environ["CORELOG_BIN"] = str(Path(sys.argv[1]).resolve())
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests"))
+from measure import cpu_seconds, export, running  # It makes the harness importable.
 
-import crc32c  # noqa: E402
-from harness.broker import Broker  # noqa: E402
-from harness.observe import ADMIN, eventually  # noqa: E402
-from harness.paths import SCRATCH  # noqa: E402
-from harness.tiered import LATEST_TIERED, Standalone, health  # noqa: E402
+import crc32c
+from harness.broker import Broker
+from harness.observe import ADMIN, eventually
+from harness.paths import SCRATCH
+from harness.tiered import LATEST_TIERED, Standalone, health
 
 GIVEN = list(map(int, sys.argv[2:]))
 PARTITIONS, SHARDS, IDLE_SECONDS = [*GIVEN, *[10_000, 64, 60][len(GIVEN) :]]
@@ -45,21 +44,17 @@ def knows_segments(node: Standalone) -> bool:
     return node.ask(2, 9, ReplicaId=-1, Topics=topics)["Topics"][0]["Partitions"][0]["Offset"] == END - 1
 
 
-def cpu_seconds(broker: Broker) -> float:
-    """Of the threads that exist, in finer steps than the clock's ticks."""
-    return sum(int(file.read_text().split()[0]) for file in Path(f"/proc/{broker.pid}/task").glob("*/schedstat")) / 1e9
-
-
 def start(node: Standalone) -> None:
     began = time.monotonic()
     node.broker.start()
     eventually(lambda: knows_segments(node), "the remote segments are known", 120)
     peak_kib = int(Path(f"/proc/{node.broker.pid}/status").read_text().split("VmHWM:")[1].split()[0])
+    export({"start, s": time.monotonic() - began, "most memory, MiB": peak_kib / 1024})
     print(f"start: {time.monotonic() - began:.2f} s, {node.broker.resident_mib():.0f} MiB, at most {peak_kib / 1024:.0f} MiB", flush=True)
 
 
 def measure(broker: Broker) -> None:
-    node = Standalone(broker.start())
+    node = Standalone(broker)
     node.create_topic("t", [[1]], remote_storage_enable="true", retention_ms=-1)
     # The controller takes at most 10,000 records at once.
     for count in [*range(5000, PARTITIONS, 5000), PARTITIONS]:
@@ -77,19 +72,18 @@ def measure(broker: Broker) -> None:
     assert health(broker)["status"] == "ok", health(broker)
     if IDLE_SECONDS:
         time.sleep(12)  # The threads of the blocking pool end.
-        before = cpu_seconds(broker)
+        before = cpu_seconds(broker.pid)
         time.sleep(IDLE_SECONDS)
-        print(f"idle: {(cpu_seconds(broker) - before) / IDLE_SECONDS:.2%} of a core, {broker.resident_mib():.0f} MiB")
+        load = (cpu_seconds(broker.pid) - before) / IDLE_SECONDS
+        export({"idle, % of a core": load * 100})
+        print(f"idle: {load:.2%} of a core, {broker.resident_mib():.0f} MiB")
 
 
 def main() -> None:
     SCRATCH.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=SCRATCH) as scratch:
-        broker = Broker(Path(scratch) / "node", **ADMIN, corelog_remote_url=f"file://{scratch}", corelog_shards=SHARDS)
-        try:
+    with tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", SCRATCH)) as scratch:
+        with running(Path(sys.argv[1]), {**ADMIN, "corelog.remote.url": f"file://{scratch}", "corelog.shards": SHARDS}, Path(scratch)) as broker:
             measure(broker)
-        finally:
-            broker.remove()
 
 
 if __name__ == "__main__":

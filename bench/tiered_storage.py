@@ -21,22 +21,21 @@ from multiprocessing.connection import Connection as Pipe
 from pathlib import Path
 from typing import NamedTuple
 
+from measure import cpu_seconds, export, percentile, running  # It makes the harness importable.
+
+from harness.broker import IS_CORELOG, Broker
+from harness.clients import kcat
+from harness.object_store import KEY_ID, SECRET, Minio
+from harness.observe import ADMIN, eventually, metric
+from harness.paths import KAFKA_JARS, SCRATCH, TOOLS
+from harness.process import run
+from harness.tiered import LATEST_TIERED, plugin_properties
+from harness.wire import Connection, decode, encode
+from kafka.record.default_records import DefaultRecordBatchBuilder
+
 BINARY = str(Path(sys.argv[1]).resolve())
 MEGABYTES = int(sys.argv[2]) if len(sys.argv) > 2 else 2000
-os.environ["CORELOG_BIN"] = BINARY
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests"))
-
-from harness.broker import IS_CORELOG, Broker  # noqa: E402
-from harness.clients import kcat  # noqa: E402
-from harness.jvm import QUICK  # noqa: E402
-from harness.object_store import KEY_ID, SECRET, Minio  # noqa: E402
-from harness.observe import ADMIN, eventually, metric  # noqa: E402
-from harness.paths import KAFKA_JARS, SCRATCH, TOOLS  # noqa: E402
-from harness.process import run  # noqa: E402
-from harness.tiered import LATEST_TIERED, plugin_properties  # noqa: E402
-from harness.wire import Connection, decode, encode  # noqa: E402
-from kafka.record.default_records import DefaultRecordBatchBuilder  # noqa: E402
-
+MEASURED = Path(BINARY) if IS_CORELOG else None
 MIB = 1 << 20
 LATENCY_SECONDS = 0.05
 #: of the distant store: for all connections, and for one
@@ -56,12 +55,6 @@ COMMON = {
     "rsm.config.fetch.chunk.cache.prefetch.max.size": 64 * MIB,
 }
 processes = multiprocessing.get_context("fork")
-
-
-class MeasuredBroker(Broker):
-    def command(self) -> list[str]:
-        """Kafka gets the JVM's usual compiler and collector, not those with which the tests start it sooner."""
-        return [word for word in super().command() if word not in QUICK]
 
 
 class DistantStore(http.server.ThreadingHTTPServer):
@@ -122,8 +115,7 @@ class Cost(NamedTuple):
     latencies_ms: list[float]
 
     def describe_latency(self) -> str:
-        count = len(self.latencies_ms)
-        return f"p50 {self.latencies_ms[count // 2]:.2f} ms, p99 {self.latencies_ms[count * 99 // 100]:.2f} ms of {count} requests"
+        return f"p50 {percentile(self.latencies_ms, 50):.2f} ms, p99 {percentile(self.latencies_ms, 99):.2f} ms of {len(self.latencies_ms)} requests"
 
 
 def produce_until_told(address: str, pipe: Pipe) -> None:
@@ -146,11 +138,11 @@ def cost(broker: Broker, work: Callable[[], object]) -> Cost:
     ours, theirs = processes.Pipe()
     processes.Process(target=produce_until_told, args=(broker.address, theirs), daemon=True).start()
     theirs.close()
-    cpu, began = broker.cpu_seconds(), time.monotonic()
+    cpu, began = cpu_seconds(broker.pid), time.monotonic()
     work()
     seconds = time.monotonic() - began
     ours.send("stop")
-    return Cost(broker.cpu_seconds() - cpu, seconds, ours.recv())
+    return Cost(cpu_seconds(broker.pid) - cpu, seconds, ours.recv())
 
 
 class Workload:
@@ -167,14 +159,16 @@ class Workload:
         self.records, self.bytes = int(active.stem), sum(log.stat().st_size for log in self.closed)
         os.sync()
         _warm_up, self.idle = [cost(broker, lambda seconds=seconds: time.sleep(seconds)) for seconds in (2, 4)]
+        export({"a producer alone: p99, ms": percentile(self.idle.latencies_ms, 99)})
         print(f"a producer alone: {self.idle.describe_latency()}")
 
     def report(self, name: str, work: Callable[[], object]) -> float:
         """Gives the bytes per second. The CPU time is without that of the producer's requests."""
         spent = cost(self.broker, work)
-        cpu_seconds = spent.cpu_seconds - self.idle.cpu_seconds * len(spent.latencies_ms) / len(self.idle.latencies_ms)
+        cpu = spent.cpu_seconds - self.idle.cpu_seconds * len(spent.latencies_ms) / len(self.idle.latencies_ms)
         rate = self.bytes / spent.seconds
-        print(f"{name}: {rate / 1e6:.0f} MB/s, {cpu_seconds / self.bytes * 1e9:.2f} CPU s/GB; a producer: {spent.describe_latency()}")
+        print(f"{name}: {rate / 1e6:.0f} MB/s, {cpu / self.bytes * 1e9:.2f} CPU s/GB; a producer: {spent.describe_latency()}")
+        export({"MB/s": rate / 1e6, "CPU s/GB": cpu / self.bytes * 1e9, "a producer's p99, ms": percentile(spent.latencies_ms, 99)}, f"{name}: ")
         return rate
 
     def configure(self, key: str, value: str) -> None:
@@ -217,18 +211,9 @@ def distant_properties(broker: Broker, root: Path, url: str) -> dict[str, str]:
     }
 
 
-@contextmanager
-def running(directory: Path, properties: dict[str, object]) -> Iterator[Broker]:
-    broker = MeasuredBroker(directory, **{**properties, **COMMON})
-    try:
-        yield broker.start()
-    finally:
-        broker.remove()
-
-
 def measure_directory(scratch: Path) -> None:
     root = scratch / "store"
-    with running(scratch / "node", plugin_properties(root, 1)) as broker:
+    with running(MEASURED, plugin_properties(root, 1) | COMMON, scratch) as broker:
         workload = Workload(broker, MEGABYTES)
         workload.report("read from the local disk", workload.read)
         workload.report("upload to a directory", workload.upload)
@@ -246,7 +231,7 @@ def measure_directory(scratch: Path) -> None:
 
 
 def measure_minio(scratch: Path) -> None:
-    with closing(Minio(scratch / "minio")) as minio, running(scratch / "s3", minio.bucket().properties()) as broker:
+    with closing(Minio(scratch / "minio")) as minio, running(MEASURED, minio.bucket().properties() | COMMON, scratch) as broker:
         run(["chrt", "--all-tasks", "--idle", "--pid", "0", minio.process.pid])
         workload = Workload(broker, MEGABYTES // 2)
         workload.report("upload to MinIO", workload.upload)
@@ -258,7 +243,7 @@ def main() -> None:
     SCRATCH.mkdir(parents=True, exist_ok=True)
     sys.stdout.reconfigure(line_buffering=True)
     for measure in [measure_directory, measure_minio] if IS_CORELOG else [measure_directory]:
-        with tempfile.TemporaryDirectory(dir=SCRATCH) as scratch:
+        with tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", SCRATCH)) as scratch:
             measure(Path(scratch))
 
 

@@ -449,14 +449,7 @@ impl Server {
 fn send_response(response: &Response) {
     // SAFETY: the broker forgets a connection when its descriptor is closed.
     let socket = unsafe { BorrowedFd::borrow_raw(response.connection) };
-    let mut slices: Vec<_> = response.parts.iter().map(|part| io::IoSlice::new(part)).collect();
-    let mut rest = &mut slices[..];
-    while !rest.is_empty() {
-        let Ok(sent) = nix::sys::uio::writev(socket, &rest[..rest.len().min(libc::UIO_MAXIOV as usize)]) else {
-            return;
-        };
-        io::IoSlice::advance_slices(&mut rest, sent);
-    }
+    let _ = crate::socket::write_vectored(socket, &response.parts);
 }
 
 fn head_of(range_bytes: usize) -> [u8; HEAD_BYTES] {

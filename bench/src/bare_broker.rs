@@ -15,7 +15,7 @@ use corelog::protocol::messages::{
     FetchRequest, FetchResponse, InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse,
     RequestHeader,
 };
-use corelog::protocol::{ApiKey, Decoder, Encoder, Message, Part, Records, decode_all};
+use corelog::protocol::{ApiKey, Decoder, Encoder, Message, Records, decode_all};
 use corelog::record::{BatchView, Compression, compression};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -27,6 +27,9 @@ use std::os::unix::fs::FileExt;
 const REQUEST_HEADER_VERSION: i16 = 2;
 /// The correlation id and an empty set of tagged fields.
 const RESPONSE_HEADER_BYTES: usize = 5;
+
+/// In place of retention, the files of a topic are overwritten from their start when together they have this size.
+const TOPIC_BYTES_MAX: u64 = 2 << 30;
 
 /// One topic, and the consumers that read it.
 pub struct BareBroker {
@@ -111,7 +114,7 @@ impl BareBroker {
                     }
                 }
                 InitProducerIdRequest::KEY => {
-                    let response = InitProducerIdResponse { producer_id: 0, ..Default::default() };
+                    let response = InitProducerIdResponse { producer_id: connection.into(), ..Default::default() };
                     responses.push(encode(connection, &header, &response)?);
                 }
                 key => return Err(io::Error::other(format!("the floor does not support API key {key}"))),
@@ -185,11 +188,12 @@ impl Logs {
 
     /// Checks the batch's checksum and writes it.
     fn append<'a>(&mut self, partition_index: i32, batch: &'a [u8]) -> io::Result<BatchView<'a>> {
+        let files = self.0.len() as u64;
         let log = self.0.get_mut(partition_index as usize);
         let (file, position) = log.ok_or_else(|| io::Error::other(format!("unknown partition {partition_index}")))?;
         let view = BatchView::parse_checked(batch).map_err(invalid)?;
         file.write_all_at(batch, *position)?;
-        *position += batch.len() as u64;
+        *position = if *position * files < TOPIC_BYTES_MAX { *position + batch.len() as u64 } else { 0 };
         Ok(view)
     }
 
@@ -249,12 +253,7 @@ fn encode(connection: RawFd, request: &RequestHeader, body: &impl Message) -> io
     // No tagged fields in the header.
     encoder.i8(0);
     body.encode(&mut encoder, request.request_api_version).map_err(invalid)?;
-    let mut parts = vec![Bytes::copy_from_slice(&(encoder.len() as u32).to_be_bytes())];
-    parts.extend(encoder.finish().into_iter().filter_map(|part| match part {
-        Part::Bytes(bytes) => Some(bytes),
-        Part::Gap(_) => None,
-    }));
-    Ok(Response { connection, parts })
+    Ok(Response { connection, parts: kafka::sized_parts(encoder) })
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! Servers under measurement run as processes of their own, so that all of them are measured alike.
 
+use crate::target::{Gauge, Target};
 use crate::{bare, ring_echo};
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 /// Which server.
@@ -69,15 +70,17 @@ impl Server {
         Self::spawn(args, Stdio::null())
     }
 
-    /// Starts `count` bare brokers, each of which replicates the partitions of all others.
-    pub fn start_cluster(args: &ServeArgs, count: usize) -> io::Result<Vec<Self>> {
+    /// Starts `count` bare brokers, each of which replicates the partitions of all others. They share the first CPU.
+    pub fn start_brokers(count: usize, partitions: u32, dir: &Path) -> io::Result<(Vec<Self>, Target)> {
+        let args = &ServeArgs { kind: Kind::Broker, core: 0, size: partitions as usize, dir: dir.to_owned() };
         let mut servers = (0..count).map(|_| Self::spawn(args, Stdio::piped())).collect::<io::Result<Vec<_>>>()?;
         let addresses: Vec<_> = servers.iter().map(|server| server.address).collect();
         for server in &mut servers {
             let mut input = server.child.stdin.take().ok_or_else(|| io::Error::other("no stdin"))?;
             addresses.iter().filter(|peer| **peer != server.address).try_for_each(|peer| writeln!(input, "{peer}"))?;
         }
-        Ok(servers)
+        let target = Target::at(addresses[0], Gauge::Processes(servers.iter().map(Self::pid).collect()));
+        Ok((servers, Target { floors: addresses, ..target }))
     }
 
     fn spawn(args: &ServeArgs, input: Stdio) -> io::Result<Self> {

@@ -1,7 +1,7 @@
 //! Broker CPU for each codec, with record validation and without it (`corelog.produce.trust.compressed`).
 
 use crate::campaign::workload_of;
-use crate::cpu;
+use crate::figures::Figures;
 use crate::kafka::{self, Codec};
 use crate::load::on_last_core;
 use crate::schedule::Share;
@@ -36,18 +36,22 @@ pub fn run(args: &Args) -> io::Result<()> {
     on_last_core();
     println!("broker CPU for a GB of text in batches of {} KiB, medians of {}:", args.size >> 10, args.runs);
     for codec in std::iter::once(None).chain(Codec::value_variants().iter().copied().map(Some)) {
-        let (mut checked, mut trusted) = (Vec::new(), Vec::new());
+        let [validated, trusted, size] =
+            ["validated", "trusted", "size"].map(|what| format!("{}: {what}", name(codec)));
+        let mut figures = Figures::default();
+        let packed = codec.map(|codec| kafka::packed_text(args.size, 1000, codec)).transpose()?;
+        let share = packed.map_or(1.0, |(batch, _)| batch.len() as f64 / args.size as f64);
         for run in 0..=args.runs {
             let (one, other) = (once(args, codec, false)?, once(args, codec, true)?);
             // The first run only warms up.
             if run > 0 {
-                checked.push(one);
-                trusted.push(other);
+                figures.add(&validated, one);
+                figures.add(&trusted, other);
+                figures.add(&size, share);
             }
         }
-        let (checked, trusted) = (cpu::median(&mut checked), cpu::median(&mut trusted));
-        let packed = codec.map(|codec| kafka::packed_text(args.size, 1000, codec)).transpose()?;
-        let share = packed.map_or(1.0, |(batch, _)| batch.len() as f64 / args.size as f64);
+        figures.export("corelog")?;
+        let [checked, trusted] = [validated, trusted].map(|name| figures.median(&name).unwrap_or(f64::NAN));
         println!("  {:<6} compressed to {share:.2}: checked {checked:.2} s/GB, trusted {trusted:.2} s/GB", name(codec));
     }
     Ok(())

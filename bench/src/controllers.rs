@@ -1,6 +1,6 @@
 //! `controllers`: a quorum of three, first corelog's, then Apache Kafka's, in one table. The brokers are registrations alone.
 
-use crate::figures::{Figures, table};
+use crate::figures::{self, Figures};
 use crate::nodes::{CLUSTER_ID, Nodes, WAIT_MAX, connect, wait_until};
 use crate::server::Kind;
 use crate::socket::Socket;
@@ -56,7 +56,7 @@ pub fn run(args: &Args) -> io::Result<()> {
     let (mut corelog, mut kafka) = (Figures::default(), Figures::default());
     let outcome = measure(Kind::Corelog(args.binary.clone()), args, &mut corelog)
         .and_then(|()| args.kafka_libs.clone().map_or(Ok(()), |libs| measure(Kind::Kafka(libs), args, &mut kafka)));
-    print!("{}", table(&corelog, &kafka));
+    figures::report(&corelog, &kafka)?;
     interrupt::check().and(outcome)
 }
 

@@ -16,7 +16,18 @@ pub fn allowed() -> CpuSet {
 
 /// How many they are.
 pub fn allowed_count() -> usize {
-    (0..CpuSet::count()).filter(|id| allowed().is_set(*id).unwrap_or(false)).count()
+    allowed_ids().len()
+}
+
+pub fn allowed_ids() -> Vec<usize> {
+    (0..CpuSet::count()).filter(|id| allowed().is_set(*id).unwrap_or(false)).collect()
+}
+
+/// Confines the calling thread, and what it starts, to the allowed CPUs from `first` on, or else to the last.
+pub fn run_from(first: usize) -> io::Result<()> {
+    let (ids, mut set) = (allowed_ids(), CpuSet::new());
+    ids.iter().filter(|id| **id >= first).chain(ids.last()).try_for_each(|id| set.set(*id))?;
+    Ok(nix::sched::sched_setaffinity(Pid::from_raw(0), &set)?)
 }
 
 /// CPU time of the process `pid`, including io_uring workers and threads that have ended.
@@ -95,11 +106,23 @@ pub fn written_back_bytes() -> Option<u64> {
 /// and with brokers in turn that can be the same broker's each time.
 pub fn warm_page_cache(dir: &std::path::Path, bytes: usize) -> io::Result<()> {
     nix::unistd::syncfs(fs::File::open(dir)?)?;
+    unlinked_file(dir, bytes).map(drop)
+}
+
+/// The rate at which the disk takes one large file.
+pub fn disk_bytes_per_second(dir: &std::path::Path) -> io::Result<f64> {
+    const BYTES: usize = 256 << 20;
+    nix::unistd::syncfs(fs::File::open(dir)?)?;
+    let (file, began) = (unlinked_file(dir, BYTES)?, std::time::Instant::now());
+    file.sync_data().map(|()| BYTES as f64 / began.elapsed().as_secs_f64())
+}
+
+fn unlinked_file(dir: &std::path::Path, bytes: usize) -> io::Result<fs::File> {
     let path = dir.join(format!("bench-warm-{}", std::process::id()));
     let mut file = fs::File::create(&path)?;
     fs::remove_file(&path)?;
     let block = vec![1_u8; 1 << 20];
-    (0..bytes >> 20).try_for_each(|_| io::Write::write_all(&mut file, &block))
+    (0..bytes >> 20).try_for_each(|_| io::Write::write_all(&mut file, &block)).map(|()| file)
 }
 
 /// The middle one.

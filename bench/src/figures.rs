@@ -1,6 +1,10 @@
 //! Named figures of several runs, and their table beside Apache Kafka's.
 
 use crate::cpu;
+use std::io::{self, Write};
+
+/// A campaign names a file in this variable. The command that it runs appends lines of server, figure and value, with tabs between.
+pub const FILE_VARIABLE: &str = "BENCH_FIGURES";
 
 /// The values of each figure, one per run, in the order in which the figures were first measured.
 #[derive(Default)]
@@ -14,13 +18,27 @@ impl Figures {
         }
     }
 
+    /// Hands the values to the campaign that runs this command, if any.
+    pub fn export(&self, server: &str) -> io::Result<()> {
+        let Some(path) = std::env::var_os(FILE_VARIABLE) else { return Ok(()) };
+        let mut file = std::fs::File::options().append(true).open(path)?;
+        self.0.iter().try_for_each(|(name, values)| {
+            values.iter().try_for_each(|value| writeln!(file, "{server}\t{name}\t{value}"))
+        })
+    }
+
     pub fn median(&self, name: &str) -> Option<f64> {
         self.0.iter().find(|(known, _)| known == name).map(|(_, values)| cpu::median(&mut values.clone()))
     }
 }
 
+pub fn report(corelog: &Figures, kafka: &Figures) -> io::Result<()> {
+    print!("{}", table(corelog, kafka));
+    corelog.export("corelog").and_then(|()| kafka.export("Kafka"))
+}
+
 /// The medians of both, and their ratios.
-pub fn table(corelog: &Figures, kafka: &Figures) -> String {
+fn table(corelog: &Figures, kafka: &Figures) -> String {
     let mut text = "| median | corelog | Kafka | corelog / Kafka |\n|---|---|---|---|\n".to_owned();
     for (name, _) in &corelog.0 {
         let (ours, theirs) = (corelog.median(name), kafka.median(name));

@@ -49,6 +49,9 @@ pub struct Setting {
     /// Security protocol of the client connections.
     #[arg(long, value_enum, default_value_t)]
     pub security: Security,
+    /// With --replicas: put this round-trip time between the brokers, with a relay in the bench.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(0..=1000))]
+    pub rtt_ms: Option<u64>,
     /// A broker property, KEY=VALUE; may be repeated.
     #[arg(long = "property", value_parser = key_value)]
     pub properties: Vec<(String, String)>,
@@ -58,8 +61,8 @@ pub struct Setting {
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "Servers and results")]
 pub struct Once {
-    /// Address of a running broker to measure, instead of starting one.
-    #[arg(long)]
+    /// Address of a running broker to measure, instead of starting one. `steady` and `capacity` load its whole cluster.
+    #[arg(long, value_parser = host_and_port)]
     pub address: Option<SocketAddr>,
     /// Client properties file with the TLS and SASL settings for --address.
     #[arg(long, requires = "address")]
@@ -99,9 +102,18 @@ pub struct Once {
     /// Count system calls and io_uring requests during the warm-up run (needs perf).
     #[arg(long)]
     pub syscalls: bool,
+    /// corelog's source tree, for `publish` and for the workloads that are written in Python.
+    #[arg(long, default_value = ".")]
+    pub checkout: PathBuf,
 }
 
-fn key_value(text: &str) -> Result<(String, String), String> {
+fn host_and_port(text: &str) -> Result<SocketAddr, String> {
+    let (host, port) =
+        text.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?))).ok_or("expected HOST:PORT")?;
+    crate::socket::resolve(host.trim_matches(['[', ']']), port).map_err(|error| error.to_string())
+}
+
+pub fn key_value(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     Ok((key.trim().to_owned(), value.trim().to_owned()))
 }

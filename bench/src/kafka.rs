@@ -10,7 +10,7 @@ use corelog::protocol::messages::{
     create_topics_request, delete_topics_request, fetch_request, incremental_alter_configs_request,
     list_offsets_request, produce_request,
 };
-use corelog::protocol::{ApiKey, Message, Records, Str, decode_all, encode_to_bytes};
+use corelog::protocol::{ApiKey, Encoder, Message, Part, Records, Str, decode_all};
 use corelog::record::rebuild::{Packing, rebuild};
 use corelog::record::{BatchBuilder, BatchView, Compression, batches};
 use std::io::{self, Write};
@@ -36,18 +36,31 @@ const TOPIC_RESOURCE: i8 = 2;
 
 /// A whole frame: size, header, body.
 pub fn frame<M: Message>(key: ApiKey, version: i16, body: &M) -> io::Result<Vec<u8>> {
+    Ok(frame_parts(key, version, body)?.concat())
+}
+
+/// The same in parts, without a copy of large batches.
+pub fn frame_parts<M: Message>(key: ApiKey, version: i16, body: &M) -> io::Result<Vec<Bytes>> {
     let header = RequestHeader {
         request_api_key: M::KEY,
         request_api_version: version,
         correlation_id: 1,
         client_id: Some(Str::from("bench")),
     };
-    let header = encode_to_bytes(&header, key.request_header_version(version)).map_err(invalid)?;
-    let body = encode_to_bytes(body, version).map_err(invalid)?;
-    let mut frame = ((header.len() + body.len()) as u32).to_be_bytes().to_vec();
-    frame.extend_from_slice(&header);
-    frame.extend_from_slice(&body);
-    Ok(frame)
+    let mut encoder = Encoder::with_capacity(512);
+    header.encode(&mut encoder, key.request_header_version(version)).map_err(invalid)?;
+    body.encode(&mut encoder, version).map_err(invalid)?;
+    Ok(sized_parts(encoder))
+}
+
+/// The size of what was encoded, and then its parts.
+pub fn sized_parts(encoder: Encoder) -> Vec<Bytes> {
+    let mut parts = vec![Bytes::copy_from_slice(&(encoder.len() as u32).to_be_bytes())];
+    parts.extend(encoder.finish().into_iter().filter_map(|part| match part {
+        Part::Bytes(bytes) => Some(bytes),
+        Part::Gap(_) => None,
+    }));
+    parts
 }
 
 /// An error of the codec as an I/O error.
@@ -57,10 +70,15 @@ pub fn invalid(error: impl std::fmt::Debug) -> io::Error {
 
 /// The body of a reply without its size.
 pub fn parse<M: Message>(key: ApiKey, version: i16, reply: &[u8]) -> io::Result<M> {
+    parse_owned(key, version, Bytes::copy_from_slice(reply))
+}
+
+/// The same without a copy.
+pub fn parse_owned<M: Message>(key: ApiKey, version: i16, reply: Bytes) -> io::Result<M> {
     // Correlation id, and from header version 1 on an empty set of tagged fields.
     let header = if key.response_header_version(version) >= 1 { 5 } else { 4 };
     let body = reply.get(header..).ok_or_else(|| io::Error::other("the response is shorter than its header"))?;
-    decode_all(Bytes::copy_from_slice(body), version).map_err(invalid)
+    decode_all(reply.slice_ref(body), version).map_err(invalid)
 }
 
 /// One request on a connection of its own.
@@ -85,14 +103,27 @@ pub fn create_topic(address: SocketAddr, name: &str, partitions: i32) -> io::Res
 /// The same with configurations of its own. Its records are of long ago, and nevertheless kept. When it returns, all
 /// partitions have their leader.
 pub fn create_topic_with(address: SocketAddr, name: &str, partitions: i32, own: &[(&str, &str)]) -> io::Result<()> {
-    let configs = own.iter().chain(&[("retention.ms", "-1")]).map(|(key, value)| {
-        create_topics_request::CreatableTopicConfig { name: (*key).into(), value: Some((*value).into()) }
+    create_replicated_topic(address, name, partitions, 1, own)
+}
+
+/// The same with a replication factor.
+pub fn create_replicated_topic(
+    address: SocketAddr,
+    name: &str,
+    partitions: i32,
+    replication_factor: i16,
+    own: &[(&str, &str)],
+) -> io::Result<()> {
+    let configs = std::collections::BTreeMap::from_iter([("retention.ms", "-1")].iter().chain(own).copied());
+    let configs = configs.iter().map(|(key, value)| create_topics_request::CreatableTopicConfig {
+        name: (*key).into(),
+        value: Some((*value).into()),
     });
     let at_first = partitions.min(PARTITIONS_AT_ONCE);
     let topic = create_topics_request::CreatableTopic {
         name: name.into(),
         num_partitions: at_first,
-        replication_factor: 1,
+        replication_factor,
         configs: configs.collect(),
         ..Default::default()
     };
@@ -108,7 +139,8 @@ pub fn create_topic_with(address: SocketAddr, name: &str, partitions: i32, own: 
         there = partitions.min(there + PARTITIONS_AT_ONCE);
         more_partitions(address, name, there)?;
     }
-    await_leaders(address, name, 0..partitions)
+    let mut leaders = crate::leaders::of_topic(address, name, partitions)?.into_iter();
+    leaders.try_for_each(|(leader, led)| await_leaders(leader, name, led.into_iter()))
 }
 
 /// Raises the number of a topic's partitions.
@@ -412,7 +444,7 @@ pub fn end_of_fetched(reply: &[u8]) -> io::Result<Option<i64>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use corelog::protocol::Decoder;
+    use corelog::protocol::{Decoder, encode_to_bytes};
 
     #[test]
     fn packed_batches_are_sound_and_smaller() {

@@ -18,6 +18,7 @@ mod floor;
 mod how;
 mod interrupt;
 mod kafka;
+mod leaders;
 mod load;
 mod node;
 mod nodes;
@@ -32,6 +33,7 @@ mod schedule;
 mod security;
 mod server;
 mod socket;
+mod stalls;
 mod start;
 mod syscalls;
 mod target;
@@ -55,6 +57,8 @@ enum Command {
     Workload(Box<workload::Workload>),
     /// Runs the workloads of a file on corelog, Apache Kafka and the floors (bare I/O loops), interleaved.
     Campaign(campaign::Args),
+    /// Measures the tables of docs/PERFORMANCE.md and the README's chart, and writes them.
+    Publish(campaign::PublishArgs),
     /// Renders campaign results as tables and plots.
     Report(campaign::ReportArgs),
     /// Compares two result files and shows changes beyond noise.
@@ -102,6 +106,7 @@ fn main() {
     let outcome = raise_files().and_then(|()| match Args::parse().command {
         Command::Workload(workload) => campaign::one_workload(&workload, std::env::args().skip(1).collect()),
         Command::Campaign(args) => campaign::run(&args),
+        Command::Publish(args) => campaign::publish(&args),
         Command::Report(args) => campaign::report(&args),
         Command::Compare(args) => campaign::diff(&args),
         Command::Judge(args) => campaign::judge(&args),

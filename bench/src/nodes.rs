@@ -57,8 +57,10 @@ impl Nodes {
     pub fn new(parent: &Path, count: usize) -> io::Result<Self> {
         // Below the ephemeral range, where no connection takes the port of a broker that is restarting.
         let ports = (10_000 + (std::process::id() % 2000) as u16 * 4..).map(|port| (Ipv4Addr::LOCALHOST, port).into());
-        let addresses = ports.filter(|address: &SocketAddr| TcpListener::bind(address).is_ok()).take(count).collect();
-        let dir = std::path::absolute(parent)?.join(format!("bench-cluster-{}", std::process::id()));
+        let addresses: Vec<_> =
+            ports.filter(|address: &SocketAddr| TcpListener::bind(address).is_ok()).take(count).collect();
+        let dir =
+            std::path::absolute(parent)?.join(format!("bench-cluster-{}-{}", std::process::id(), addresses[0].port()));
         fs::create_dir_all(&dir)?;
         Ok(Self { addresses, dir, processes: BTreeMap::new() })
     }

@@ -1,7 +1,6 @@
 //! `ratios`: corelog on one core against the floors, in turn, and the ratios of the medians. A server is started anew for
 //! each run, so that no run stands on what another left.
 
-use crate::campaign::workload_of;
 use crate::child::Kind as FloorKind;
 use crate::cpu;
 use crate::floor::Floor;
@@ -10,7 +9,7 @@ use crate::schedule::Share;
 use crate::server::{Kind, Server, Setup};
 use crate::start;
 use crate::target::Meter;
-use crate::workload::{Unit, Work};
+use crate::workload::{Unit, Work, Workload};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -47,8 +46,7 @@ pub fn run(args: &Args) -> io::Result<()> {
     println!("corelog on one core against the floors on {kind}, medians of {} interleaved runs:", args.runs);
     let wanted = |name: &str| name.to_lowercase().contains(&args.only.to_lowercase());
     for (name, flags, goal) in WORKLOADS.iter().filter(|(name, ..)| wanted(name)) {
-        let flags: Vec<String> = flags.split(' ').chain(["--closed"]).map(str::to_owned).collect();
-        let workload = workload_of(&flags).map_err(io::Error::other)?;
+        let workload = Workload::parse(&format!("{flags} --closed"))?;
         one(args, name, workload.work(), *goal)?;
     }
     if wanted("start") { start::run_on(&args.binary, &args.dir, args.runs) } else { Ok(()) }

@@ -87,18 +87,18 @@ fn each(
     Ok(())
 }
 
-/// Until the coordinator of a group, or of a transactional id, is known.
+/// Until the coordinator of a group, or of a transactional id, is known. Returns its node id.
 ///
 /// # Errors
 /// As above.
-pub fn find(connection: &mut Connection, kind: i8, key: &str) -> io::Result<()> {
+pub fn find(connection: &mut Connection, kind: i8, key: &str) -> io::Result<i32> {
     let began = Instant::now();
     loop {
         let request = FindCoordinatorRequest { key: key.into(), key_type: kind, ..Default::default() };
         connection.send(ApiKey::FindCoordinator, FIND_COORDINATOR, &request)?;
         let reply: FindCoordinatorResponse = connection.receive()?.parse()?;
         if reply.error_code == 0 {
-            return Ok(());
+            return Ok(reply.node_id);
         }
         not_yet(began, "FindCoordinator", reply.error_code)?;
         std::thread::sleep(Duration::from_millis(50));

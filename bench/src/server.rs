@@ -52,7 +52,7 @@ pub struct Servers {
     pub binary: PathBuf,
     /// Directory with Apache Kafka's jars; if given, Apache Kafka is measured too.
     #[arg(long)]
-    kafka_libs: Option<PathBuf>,
+    pub kafka_libs: Option<PathBuf>,
     /// The program built from bench/kfake; if given, kfake is measured too. It takes no properties and no security.
     #[arg(long)]
     kfake: Option<PathBuf>,
@@ -101,7 +101,7 @@ pub struct Setup {
 }
 
 impl Setup {
-    fn confine(&self, command: &mut Command) {
+    pub fn confine(&self, command: &mut Command) {
         use std::os::unix::process::CommandExt;
         let group = self.group.clone();
         let set = match self.cores {
@@ -223,7 +223,7 @@ impl Server {
     /// As what is loaded.
     pub fn target(&self) -> Target {
         let (gauge, until_listening) = (Gauge::Process(self.pid()), Some(self.until_listening));
-        Target { address: self.address, gauge, metrics: self.metrics, data: Some(self.data()), until_listening }
+        Target { metrics: self.metrics, data: Some(self.data()), until_listening, ..Target::at(self.address, gauge) }
     }
 
     /// Stops it and starts it on the same directory. Returns when the new process was started.

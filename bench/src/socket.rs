@@ -9,8 +9,8 @@ use corelog::protocol::{ApiKey, Message};
 use corelog::security::sasl_client::Login;
 use rustls::ClientConnection;
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{self, BufRead, BufReader, ErrorKind, IoSlice, Read, Write};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -21,6 +21,20 @@ const ENCRYPTED_AT_ONCE_BYTES: usize = 512 << 10;
 
 /// By address, so that workloads need to know nothing of security. `None`: any other address.
 static SECURED: Mutex<BTreeMap<Option<SocketAddr>, Options>> = Mutex::new(BTreeMap::new());
+
+/// The host names that addresses were resolved from.
+static HOSTS: Mutex<BTreeMap<SocketAddr, String>> = Mutex::new(BTreeMap::new());
+
+/// Prefers IPv4, as Java does. TLS and Kerberos expect this name of the broker from now on.
+pub fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
+    if let Ok(ip) = host.parse() {
+        return Ok(SocketAddr::new(ip, port));
+    }
+    let address = (host, port).to_socket_addrs().ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
+    let address = address.ok_or_else(|| io::Error::other(format!("cannot resolve {host}")))?;
+    lock(&HOSTS).insert(address, host.to_owned());
+    Ok(address)
+}
 
 /// Connections to `address`, or to all, follow these client properties from now on. The host of `bootstrap.servers`, if
 /// there is one, is the broker's name in its certificate and its Kerberos principal.
@@ -68,6 +82,7 @@ impl Socket {
         let Some(options) = options else { return Ok(Self::new(tcp, None)) };
         tcp.set_read_timeout(Some(LOGIN_TIMEOUT))?;
         let host = options.bootstrap.first().map_or_else(|| address.ip().to_string(), |named| named.host.clone());
+        let host = lock(&HOSTS).get(&address).cloned().unwrap_or(host);
         let mut tls = None;
         if let Some(config) = options.tls {
             let name = host.clone().try_into().map_err(io::Error::other)?;
@@ -110,6 +125,11 @@ impl Socket {
         kafka::parse(key, version, &self.read_frame()?)
     }
 
+    /// Without TLS, the parts are not copied.
+    pub fn write_parts(&mut self, parts: &[bytes::Bytes]) -> io::Result<()> {
+        if self.is_plain() { write_vectored(self.tcp(), parts) } else { self.write_all(&parts.concat()) }
+    }
+
     /// The next reply, without its size.
     pub fn read_frame(&mut self) -> io::Result<Vec<u8>> {
         let mut size = [0; 4];
@@ -138,6 +158,17 @@ impl Socket {
     pub fn try_flush(&mut self) -> io::Result<()> {
         self.flush().or_else(|e| if e.kind() == ErrorKind::WouldBlock { Ok(()) } else { Err(e) })
     }
+}
+
+/// Writes all parts to a blocking socket.
+pub fn write_vectored(socket: impl std::os::fd::AsFd, parts: &[bytes::Bytes]) -> io::Result<()> {
+    let mut slices: Vec<_> = parts.iter().map(|part| IoSlice::new(part)).collect();
+    let mut rest = &mut slices[..];
+    while !rest.is_empty() {
+        let sent = nix::sys::uio::writev(&socket, &rest[..rest.len().min(libc::UIO_MAXIOV as usize)])?;
+        IoSlice::advance_slices(&mut rest, sent);
+    }
+    Ok(())
 }
 
 impl Read for Socket {

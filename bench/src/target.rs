@@ -6,8 +6,8 @@ use crate::load::Gate;
 use std::cell::Cell;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 /// A server under load.
 #[derive(Clone, Debug)]
@@ -22,12 +22,19 @@ pub struct Target {
     pub data: Option<PathBuf>,
     /// From the start of its process to its first connection, where we started it.
     pub until_listening: Option<Duration>,
+    /// The addresses of all bare brokers, if it is one. They serve no metadata.
+    pub floors: Vec<SocketAddr>,
 }
 
 impl Target {
     /// A server of which only the address and the gauge are known.
     pub const fn at(address: SocketAddr, gauge: Gauge) -> Self {
-        Self { address, gauge, metrics: None, data: None, until_listening: None }
+        Self { address, gauge, metrics: None, data: None, until_listening: None, floors: Vec::new() }
+    }
+
+    /// A directory on the file system of its logs, where we started it.
+    pub fn scratch_dir(&self) -> Option<&Path> {
+        self.data.as_deref()?.parent()
     }
 
     /// corelog's counters, summed over its shards. `None` for a broker that does not export them.
@@ -55,6 +62,8 @@ pub struct ShardCounters {
 pub enum Gauge {
     /// A process of this machine.
     Process(u32),
+    /// The sum of several.
+    Processes(Vec<u32>),
     /// A group of processes of this machine: its directory below `/sys/fs/cgroup`.
     Group(PathBuf),
     /// A remote broker's `/metrics`.
@@ -84,6 +93,8 @@ pub struct Used {
     pub dirtied_bytes: Option<u64>,
     /// Bytes of pages that this machine wrote back, whoever made them dirty.
     pub written_back_bytes: Option<u64>,
+    /// When the measured part began and ended, if this comes from a [`Meter`].
+    pub period: Option<(Instant, Instant)>,
 }
 
 impl Gauge {
@@ -108,6 +119,19 @@ impl Gauge {
                     ..here
                 })
             }
+            Self::Processes(pids) => {
+                let each = pids.iter().map(|pid| Self::Process(*pid).read()).collect::<io::Result<Vec<_>>>()?;
+                Ok(Used {
+                    cpu: each.iter().map(|it| it.cpu).sum(),
+                    user: each.iter().map(|it| it.user).sum(),
+                    system: each.iter().map(|it| it.system).sum(),
+                    jit: each.iter().map(|it| it.jit).sum(),
+                    rss_bytes: each.iter().map(|it| it.rss_bytes).sum(),
+                    context_switches: each.iter().map(|it| it.context_switches).sum(),
+                    dirtied_bytes: each.iter().map(|it| it.dirtied_bytes).sum(),
+                    ..each.first().copied().unwrap_or(here)
+                })
+            }
             Self::Group(dir) => {
                 let usage = cgroup::Usage::of(dir)?;
                 let (cpu, user, system) = (Some(usage.cpu), usage.user, usage.system);
@@ -125,9 +149,10 @@ impl Gauge {
     }
 
     /// Its process on this machine.
-    pub const fn pid(&self) -> Option<u32> {
+    pub fn pid(&self) -> Option<u32> {
         match self {
             Self::Process(pid) => Some(*pid),
+            Self::Processes(pids) if pids.len() == 1 => Some(pids[0]),
             _ => None,
         }
     }
@@ -159,6 +184,7 @@ impl Used {
             context_switches: count(self.context_switches, before.context_switches),
             dirtied_bytes: count(self.dirtied_bytes, before.dirtied_bytes),
             written_back_bytes: count(self.written_back_bytes, before.written_back_bytes),
+            period: None,
         }
     }
 }
@@ -166,8 +192,8 @@ impl Used {
 /// Reads what a server uses from when the measured part begins.
 pub struct Meter<'a> {
     gauge: &'a Gauge,
-    before: Cell<Option<Used>>,
-    after: Cell<Option<Used>>,
+    before: Cell<Option<(Used, Instant)>>,
+    after: Cell<Option<(Used, Instant)>>,
 }
 
 impl<'a> Meter<'a> {
@@ -178,9 +204,13 @@ impl<'a> Meter<'a> {
 
     /// What was used since the measured part began, until it was over, or until now.
     pub fn end(&self) -> io::Result<Used> {
-        let now = self.after.get().map_or_else(|| self.gauge.read(), Ok)?;
-        let before = self.before.get().ok_or_else(|| io::Error::other("the measurement never started"))?;
-        Ok(now.since(before))
+        let (now, until) = self.after.get().map_or_else(|| self.read(), Ok)?;
+        let (before, from) = self.before.get().ok_or_else(|| io::Error::other("the measurement never started"))?;
+        Ok(Used { period: Some((from, until)), ..now.since(before) })
+    }
+
+    fn read(&self) -> io::Result<(Used, Instant)> {
+        Ok((self.gauge.read()?, Instant::now()))
     }
 }
 
@@ -190,12 +220,12 @@ impl Gate for Meter<'_> {
     }
 
     fn measuring(&self) -> io::Result<()> {
-        self.before.set(Some(self.gauge.read()?));
+        self.before.set(Some(self.read()?));
         Ok(())
     }
 
     fn done(&self) -> io::Result<()> {
-        self.after.set(Some(self.gauge.read()?));
+        self.after.set(Some(self.read()?));
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use crate::kafka;
 use crate::socket::Socket;
 use corelog::protocol::{ApiKey, Message};
-use std::io::{self, Write};
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -26,14 +26,20 @@ impl Connection {
     pub fn open(address: SocketAddr) -> io::Result<Self> {
         let socket = Socket::connect(address)?;
         socket.tcp().set_read_timeout(Some(Duration::from_secs(60)))?;
+        socket.tcp().set_write_timeout(Some(Duration::from_secs(60)))?;
         Ok(Self { socket, asked: std::collections::VecDeque::new() })
     }
 
     /// Sends a request.
     pub fn send<M: Message>(&mut self, key: ApiKey, version: i16, request: &M) -> io::Result<()> {
-        self.socket.write_all(&kafka::frame(key, version, request)?)?;
+        self.socket.write_parts(&kafka::frame_parts(key, version, request)?)?;
         self.asked.push_back((key, version));
         Ok(())
+    }
+
+    /// Requests whose reply has not been taken.
+    pub fn in_flight(&self) -> usize {
+        self.asked.len()
     }
 
     /// Waits for the reply to the oldest request without one.
@@ -47,6 +53,6 @@ impl Connection {
 impl Reply {
     /// Reads it.
     pub fn parse<M: Message>(self) -> io::Result<M> {
-        kafka::parse(self.key, self.version, &self.bytes)
+        kafka::parse_owned(self.key, self.version, self.bytes.into())
     }
 }

@@ -155,7 +155,7 @@ def test_the_sizing_examples_show_the_real_output(shell):
 def test_sizing_uses_the_published_cpu_figures():
     source = (ROOT / "src" / "cli" / "src" / "tools" / "size" / "cpu.rs").read_text()
     used = {figure for figure in re.findall(r"\d+\.\d+", source) if not figure.endswith(".0")}
-    assert used and used - set(re.findall(r"\d+\.\d+", (DOCS / "PERFORMANCE.md").read_text())) == set()
+    assert used and used - set(re.findall(r"\d+\.\d+", (DOCS / "operate" / "SIZING.md").read_text())) == set()
 
 
 def test_no_command_block_of_the_readme_is_left_untested():

@@ -4,15 +4,20 @@ use crate::campaign::plan::Item;
 use crate::cgroup::MemoryGroup;
 use crate::floor::Floor;
 use crate::how::{Once, Setting};
+use crate::replication::{BROKERS, Cluster, ClusterSetup};
 use crate::security::Security;
 use crate::server::{Kind, Server, Setup};
 use crate::target::{Gauge, Target};
+use crate::workload::Workload;
+use std::collections::BTreeMap;
 use std::io;
 
 /// Who serves.
 pub enum Contender {
     /// A server that we started, and the memory group it is in, which goes after it.
     Own { name: &'static str, server: Server, _group: Option<MemoryGroup> },
+    /// Three brokers and a controller that we started.
+    Cluster(Cluster),
     /// One that runs already.
     Other(String, Target),
     /// A bare loop, started for each run.
@@ -26,19 +31,23 @@ impl Contender {
     pub fn name(&self) -> &str {
         match self {
             Self::Own { name, .. } => name,
+            Self::Cluster(cluster) => cluster.kind.name(),
             Self::Other(name, _) => name,
             Self::Floor(_) | Self::BareBroker { .. } => "floor",
         }
     }
 }
 
-/// All that serve a workload in turn. `kept` are those of the workload before, if its brokers are used again.
+/// All that serve a workload in turn. Brokers are taken out of `kept`, if it has them.
 ///
 /// # Errors
 /// A server that does not start; memory groups that are not there.
-pub fn of(once: &Once, item: &Item, kept: Vec<Contender>) -> io::Result<Vec<Contender>> {
-    let setting = item.workload.how().setting;
+pub fn of(once: &Once, item: &Item, workload: &Workload, kept: &mut Vec<Contender>) -> io::Result<Vec<Contender>> {
+    let setting = workload.how().setting;
     let mut all = Vec::new();
+    if setting.rtt_ms.is_some() && (once.address.is_some() || workload.work().replicas() == 1) {
+        return Err(io::Error::other("--rtt-ms needs --replicas, and brokers that the bench starts"));
+    }
     if let Some(address) = once.address {
         if setting.security != Security::Plaintext {
             return Err(io::Error::other(
@@ -55,16 +64,24 @@ pub fn of(once: &Once, item: &Item, kept: Vec<Contender>) -> io::Result<Vec<Cont
         all.push(Contender::Other(once.label.clone(), Target { metrics: once.metrics, ..Target::at(address, gauge) }));
         return Ok(all);
     }
-    let mut kept = kept.into_iter();
     let suits_kfake = setting.security == Security::Plaintext
         && setting.properties.is_empty()
-        && !item.workload.work().needs_initial_rebalance_delay();
+        && workload.work().replicas() == 1
+        && !workload.work().needs_initial_rebalance_delay();
     for kind in once.servers.kinds().into_iter().filter(|kind| suits_kfake || !matches!(kind, Kind::Kfake(_))) {
-        all.push(kept.next().map_or_else(|| own(&kind, once, setting, item.workload.work().properties()), Ok)?);
+        let contender = match kept.iter().position(|it| it.name() == kind.name()) {
+            _ if !item.wants(kind.name()) => continue,
+            Some(index) => kept.remove(index),
+            None => own(&kind, once, workload)?,
+        };
+        if let Contender::Cluster(cluster) = &contender {
+            cluster.set_rtt_ms(setting.rtt_ms.unwrap_or_default());
+        }
+        all.push(contender);
     }
-    // The floors are bare loops on one core, without TLS.
-    if !once.no_floor && setting.security == Security::Plaintext {
-        let work = item.workload.work();
+    // The floors are bare loops on one core, without TLS or a relay.
+    if !once.no_floor && item.wants("floor") && setting.rtt_ms.is_none() && setting.security == Security::Plaintext {
+        let work = workload.work();
         if setting.cores == Some(1) {
             all.extend(work.floor()?.map(Contender::Floor));
         }
@@ -74,24 +91,51 @@ pub fn of(once: &Once, item: &Item, kept: Vec<Contender>) -> io::Result<Vec<Cont
     Ok(all)
 }
 
-/// Whether two workloads run on equally configured brokers.
-pub fn can_share(a: &Item, b: &Item) -> bool {
-    let (a, b) = (&a.workload, &b.workload);
-    a.how().setting == b.how().setting && a.work().properties() == b.work().properties()
+/// Equal for workloads that can run on the same brokers.
+#[derive(PartialEq)]
+pub struct Needs {
+    setting: Setting,
+    is_cluster: bool,
 }
 
-fn own(kind: &Kind, once: &Once, setting: &Setting, more: Vec<(&'static str, &'static str)>) -> io::Result<Contender> {
+impl Needs {
+    pub fn of(workload: &Workload) -> Self {
+        let (work, mut setting) = (workload.work(), workload.how().setting.clone());
+        let defaults = work.properties().into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+        setting.properties = BTreeMap::from_iter(defaults.chain(setting.properties)).into_iter().collect();
+        // The delay of a running relay can change.
+        setting.rtt_ms = setting.rtt_ms.and(Some(0));
+        Self { setting, is_cluster: work.replicas() > 1 }
+    }
+}
+
+fn own(kind: &Kind, once: &Once, workload: &Workload) -> io::Result<Contender> {
+    let Needs { setting, is_cluster } = Needs::of(workload);
+    if is_cluster
+        && (workload.work().replicas() > BROKERS.len()
+            || setting.security != Security::Plaintext
+            || setting.memory.is_some()
+            || setting.shards.is_some())
+    {
+        return Err(io::Error::other(
+            "the bench's own cluster has three brokers, and takes no --security, --memory or --shards",
+        ));
+    }
     // A heap of 1 GB is not what is compared.
     let heap = if matches!(kind, Kind::Kafka(_)) { 1024 } else { 0 };
     let group = setting.memory.map(|megabytes| MemoryGroup::new((megabytes + heap) << 20)).transpose()?;
-    let own = setting.properties.iter().map(|(key, value)| (key.clone().into(), value.clone()));
     let setup = Setup {
         group: group.as_ref().map(MemoryGroup::entrance),
         security: setting.security,
         cores: setting.cores.map(|cores| cores as usize),
         shards: setting.shards,
-        properties: more.into_iter().map(|(key, value)| (key.into(), value.to_owned())).chain(own).collect(),
+        properties: setting.properties.into_iter().map(|(key, value)| (key.into(), value)).collect(),
     };
+    if is_cluster {
+        let (binary, dir) = (&once.servers.binary, &once.servers.dir);
+        let setup = ClusterSetup { binary, dir, controller: kind.clone(), brokers: setup, rtt_ms: setting.rtt_ms };
+        return Cluster::start(kind.clone(), &setup).map(Contender::Cluster);
+    }
     let server = Server::start_in(kind, &once.servers.dir, &setup)?;
     Ok(Contender::Own { name: kind.name(), server, _group: group })
 }

@@ -34,6 +34,13 @@ const SYSCTL: &[&str] = &[
     "net.ipv4.tcp_wmem",
 ];
 
+impl std::fmt::Display for Machine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { kernel, cpu, cpus, file_system, .. } = self;
+        write!(f, "{cpu}, {cpus} CPUs, {:.0} GB, Linux {kernel}, {file_system}", self.memory_bytes as f64 / 1e9)
+    }
+}
+
 impl Machine {
     /// This one, for servers below `dir`. What the kernel does not tell stays empty.
     pub fn here(dir: &Path) -> Self {

@@ -8,7 +8,7 @@ pub fn violations(workload: &str, below: &BTreeMap<String, f64>, runs: &[Run]) -
     let mut messages = Vec::new();
     for series in result::series(runs).iter().filter(|it| it.workload == workload && it.server == "corelog") {
         for (name, limit) in below {
-            let value = series.spread(|run| run.figures.get(name).copied().unwrap_or(f64::NAN)).median;
+            let value = series.spread(|run| run.figure(name)).median;
             if value.is_nan() {
                 messages.push(format!("{workload}: {name} was not measured"));
             } else if value >= *limit {

@@ -1,9 +1,11 @@
 //! What a campaign runs, as its file says it. The keys of a workload are the flags of its subcommand; where a key has a
 //! list of values, there is a workload for each of them.
 
+use super::openmessaging;
+use super::program::Program;
 use crate::how::Once;
 use crate::workload::Workload;
-use clap::{Args, Parser};
+use clap::{Args, Parser, ValueEnum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -30,9 +32,61 @@ pub struct Item {
     /// The flags, as `bench` takes them.
     pub args: Vec<String>,
     /// What they say.
-    pub workload: Workload,
+    pub job: Job,
+    /// Instead of the plan's.
+    pub rounds: Option<usize>,
+    /// The servers that are of interest; `None`: all.
+    pub servers: Option<BTreeSet<String>>,
     /// Upper limits for figures of corelog, by name.
     pub below: BTreeMap<String, f64>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Job {
+    /// On brokers that the campaign provides.
+    Load(Box<Workload>),
+    Program(Program),
+}
+
+impl Item {
+    pub fn new(name: String, args: Vec<String>, job: Job) -> Self {
+        let (varied, below) = Default::default();
+        Self { family: name.clone(), name, varied, args, job, rounds: None, servers: None, below }
+    }
+
+    pub fn workload(&self) -> Option<&Workload> {
+        if let Job::Load(workload) = &self.job { Some(workload) } else { None }
+    }
+
+    pub fn wants(&self, server: &str) -> bool {
+        self.servers.as_ref().is_none_or(|servers| servers.contains(server))
+    }
+}
+
+/// A campaign's file, or a workload file of the OpenMessaging Benchmark as a campaign.
+pub fn read_table(path: &Path) -> io::Result<Table> {
+    let text = std::fs::read_to_string(path).map_err(|error| in_file(path, error))?;
+    match path.extension().is_some_and(|it| it == "yaml" || it == "yml") {
+        true => openmessaging::campaign(&text).map_err(|why| in_file(path, why)),
+        false => toml::from_str(&text).map_err(|error| in_file(path, error)),
+    }
+}
+
+pub fn in_file(path: &Path, why: impl std::fmt::Display) -> io::Error {
+    io::Error::other(format!("{}: {why}", path.display()))
+}
+
+/// Of a campaign's file.
+pub fn workloads(file: &mut Table) -> impl Iterator<Item = &mut Table> {
+    file.get_mut("workload").and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_table_mut)
+}
+
+fn take_rounds(table: &mut Table) -> Result<Option<usize>, String> {
+    match table.remove("rounds") {
+        None => Ok(None),
+        Some(Value::Integer(n)) if n >= 1 => Ok(Some(n as usize)),
+        Some(_) => Err("rounds must be a number of at least one".to_owned()),
+    }
 }
 
 /// A subcommand by itself.
@@ -58,8 +112,7 @@ impl Plan {
     /// # Errors
     /// The file, what stands in it, or a value out of its range, by name.
     pub fn read(path: &Path) -> io::Result<Self> {
-        let text = std::fs::read_to_string(path)?;
-        Self::parse(&text).map_err(|why| io::Error::other(format!("{}: {why}", path.display())))
+        Self::of(read_table(path)?).map_err(|why| in_file(path, why))
     }
 
     /// The same of a text.
@@ -67,12 +120,15 @@ impl Plan {
     /// # Errors
     /// As above.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let mut table: Table = toml::from_str(text).map_err(|error| error.to_string())?;
-        let rounds = match table.remove("rounds") {
-            None => 5,
-            Some(Value::Integer(n)) if n >= 1 => n as usize,
-            Some(_) => return Err("rounds must be a number of at least one".to_owned()),
-        };
+        Self::of(toml::from_str(text).map_err(|error| error.to_string())?)
+    }
+
+    pub fn rounds_of(&self, item: &Item, once: &Once) -> usize {
+        once.runs.or(item.rounds).unwrap_or(self.rounds).max(1)
+    }
+
+    pub fn of(mut table: Table) -> Result<Self, String> {
+        let rounds = take_rounds(&mut table)?.unwrap_or(5);
         let Some(Value::Array(workloads)) = table.remove("workload") else {
             return Err("nothing to run: there is no [[workload]]".to_owned());
         };
@@ -102,6 +158,8 @@ fn of(table: &Table) -> Result<Vec<Item>, String> {
     let wrong = |what: String| format!("workload {family}: {what}");
     let below = table.remove("below").map(Value::try_into).transpose();
     let below: BTreeMap<String, f64> = below.map_err(|error| wrong(format!("below: {error}")))?.unwrap_or_default();
+    let rounds = take_rounds(&mut table).map_err(wrong)?;
+    let program = Program::from_str(&kind, false).ok();
     let once = Once::augment_args(clap::Command::new("once"));
     if let Some(key) = table.keys().find(|key| once.get_arguments().any(|flag| flag.get_long() == Some(&dashed(key)))) {
         return Err(wrong(format!("{key} belongs on the command line")));
@@ -127,9 +185,12 @@ fn of(table: &Table) -> Result<Vec<Item>, String> {
         combinations = next;
     }
     let item = |(args, varied): (Vec<String>, BTreeMap<String, String>)| {
-        let workload = workload_of(&args).map_err(wrong)?;
+        let job = match program {
+            Some(program) => Job::Program(program),
+            None => Job::Load(workload_of(&args).map_err(wrong)?.into()),
+        };
         let name = varied.iter().fold(family.clone(), |name, (key, value)| format!("{name}, {key} {value}"));
-        Ok(Item { name, family: family.clone(), varied, args, workload, below: below.clone() })
+        Ok(Item { family: family.clone(), varied, rounds, below: below.clone(), ..Item::new(name, args, job) })
     };
     combinations.into_iter().map(item).collect()
 }
@@ -154,6 +215,7 @@ fn flags(key: &str, value: &Value) -> Result<Vec<String>, String> {
         ("properties", Value::Table(lines)) => {
             lines.iter().map(|(key, value)| Ok(format!("--property={key}={}", plain(value)?))).collect()
         }
+        ("arguments", Value::String(words)) => Ok(words.split_whitespace().map(str::to_owned).collect()),
         (_, Value::Boolean(true)) => Ok(vec![format!("--{}", dashed(key))]),
         (_, Value::Boolean(false)) => Ok(Vec::new()),
         _ => Ok(vec![format!("--{}={}", dashed(key), plain(value)?)]),
@@ -211,7 +273,7 @@ mod tests {
         assert_eq!(names, ["a, acks -1, cores 1", "a, acks -1, cores 2", "a, acks 1, cores 1", "a, acks 1, cores 2"]);
         let item = &plan.items[1];
         assert_eq!((item.family.as_str(), item.varied["cores"].as_str()), ("a", "2"));
-        let setting = item.workload.how().setting;
+        let setting = item.workload().unwrap().how().setting;
         assert_eq!(setting.cores, Some(2));
         assert_eq!(setting.properties, [("flush.messages".to_owned(), "1".to_owned())]);
     }

@@ -92,7 +92,8 @@ pub fn curves(title: &str, axis: Axis, of: &[Curve]) -> Drawn {
         .collect();
     let all = || of.iter().flat_map(|(_, points)| points);
     let highest = all().map(|(_, y)| *y).fold(1e-3, f64::max) * 1.5;
-    let lowest = all().map(|(_, y)| *y).fold(highest, f64::min) / 2.0;
+    // The room below the curves is for the legend.
+    let lowest = all().map(|(_, y)| *y).fold(highest, f64::min) / 5.0;
     let right = all().map(|(x, _)| *x).fold(f64::MIN, f64::max).max(0.001);
     let left = if axis == Axis::Tens { all().map(|(x, _)| *x).fold(right, f64::min) } else { 0.0 };
     drawn(|area| {
@@ -105,7 +106,14 @@ pub fn curves(title: &str, axis: Axis, of: &[Curve]) -> Drawn {
             .build_cartesian_2d(left..right.max(left + 0.001) * 1.02, (lowest..highest).log_scale())
             .map_err(|error| error.to_string())?;
         let label = |place: &f64| axis.label(*place);
-        chart.configure_mesh().x_labels(6).x_label_formatter(&label).draw().map_err(|error| error.to_string())?;
+        chart
+            .configure_mesh()
+            .light_line_style(TRANSPARENT)
+            .y_label_formatter(&|y| (*y as f32).to_string())
+            .x_labels(6)
+            .x_label_formatter(&label)
+            .draw()
+            .map_err(|error| error.to_string())?;
         for (index, (name, points)) in of.iter().enumerate() {
             let colour = COLOURS[index % COLOURS.len()];
             let line = chart.draw_series(LineSeries::new(points.clone(), colour.stroke_width(2)).point_size(3));

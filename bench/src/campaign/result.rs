@@ -1,6 +1,7 @@
 //! The result of one run as a line of JSON, and summaries of several runs.
 
 use super::facts::Machine;
+use crate::stalls::Stall;
 use crate::workload::Unit;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use std::path::Path;
 pub const PERCENTILES: &[f64] = &[50.0, 75.0, 90.0, 95.0, 99.0, 99.5, 99.9, 99.99, 100.0];
 
 /// One run.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Run {
     /// The workload's name.
     pub workload: String,
@@ -60,6 +61,12 @@ pub struct Run {
     pub figures: BTreeMap<String, f64>,
     /// Where it ran.
     pub machine: Machine,
+    /// Of that machine, meanwhile.
+    #[serde(default)]
+    pub stalls: Vec<Stall>,
+    /// What `publish` measured: versions, and a checksum of corelog.
+    #[serde(default)]
+    pub build: String,
 }
 
 impl Run {
@@ -88,6 +95,22 @@ impl Run {
     /// The latency at a percentile, in microseconds.
     pub fn latency(&self, percentile: f64) -> f64 {
         self.latency_us.get(&percentile.to_string()).copied().unwrap_or(f64::NAN)
+    }
+
+    /// A figure of the workload or one that every run has; not a number if there is none.
+    pub fn figure(&self, name: &str) -> f64 {
+        match name {
+            "CPU" => self.cost(),
+            "MB" => self.rss_mb(),
+            "requests/s" => self.requests as f64 / self.seconds,
+            "records/s" => self.records as f64 / self.seconds,
+            "p50" => self.latency(50.0) / 1e3,
+            "p99" => self.latency(99.0) / 1e3,
+            "p99.9" => self.latency(99.9) / 1e3,
+            "max" => self.latency(100.0) / 1e3,
+            "longest stall" => self.stalls.iter().map(|stall| stall.ms).max().unwrap_or_default() as f64,
+            _ => self.figures.get(name).copied().unwrap_or(f64::NAN),
+        }
     }
 
     /// Resident memory in MB.
@@ -150,7 +173,12 @@ impl<'a> Series<'a> {
 
     /// Of one figure over all runs.
     pub fn spread(&self, figure: impl Fn(&Run) -> f64) -> Spread {
-        let mut values: Vec<f64> = self.runs.iter().map(|run| figure(run)).collect();
+        Spread::of(self.runs.iter().map(|run| figure(run)).collect())
+    }
+}
+
+impl Spread {
+    pub fn of(mut values: Vec<f64>) -> Self {
         let median = crate::cpu::median(&mut values);
         let end = |value: Option<&f64>| value.copied().unwrap_or(f64::NAN);
         Spread { median, min: end(values.first()), max: end(values.last()) }
@@ -178,7 +206,6 @@ pub mod tests {
         Run {
             workload: workload.to_owned(),
             family: workload.to_owned(),
-            varied: BTreeMap::new(),
             args: vec!["produce".to_owned()],
             server: server.to_owned(),
             round: 1,
@@ -188,17 +215,10 @@ pub mod tests {
             bytes: 1_000_000_000,
             seconds: 1.0,
             cpu_seconds: Some(cost),
-            user_seconds: None,
-            system_seconds: None,
             rss_bytes: Some(10_000_000),
             context_switches: Some(5),
-            dirtied_bytes: None,
-            written_back_bytes: None,
-            syscalls_per_request: None,
-            open_loop: false,
             latency_us: PERCENTILES.iter().map(|p| (p.to_string(), if *p < 99.0 { p99 / 2.0 } else { p99 })).collect(),
-            figures: BTreeMap::new(),
-            machine: Machine::default(),
+            ..Run::default()
         }
     }
 

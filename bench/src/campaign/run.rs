@@ -1,29 +1,36 @@
 //! Runs a campaign: for each workload its servers, in turn.
 
-use super::contender::{self, Contender};
+use super::contender::{self, Contender, Needs};
 use super::facts::Machine;
 use super::limits;
-use super::plan::{Item, Plan};
+use super::marks::{JIT_LOAD, MACHINE_BUSY};
+use super::plan::{self, Item, Job, Plan};
+use super::program::Program;
 use super::result::{self, Run};
 use super::table;
-use crate::child::{self, ServeArgs};
+use crate::child;
 use crate::how::Once;
-use crate::load::{Gate, on_last_core};
+use crate::load::Gate;
 use crate::progress::Progress;
 use crate::schedule::Share;
 use crate::syscalls::Counter;
-use crate::target::{Gauge, Meter, Target, Used};
-use crate::workload::{BATCHES_PER_SECOND, Ground, Measured, Workload};
-use crate::{cpu, interrupt, kafka, node, warm_up};
+use crate::target::{Meter, Target, Used};
+use crate::workload::{BATCHES_PER_SECOND, Ground, Measured, Work, Workload};
+use crate::{cpu, interrupt, kafka, node, stalls, warm_up};
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 /// Arguments of `campaign`.
 #[derive(clap::Args)]
 pub struct Args {
-    /// The file of workloads (TOML).
+    /// The file of workloads (TOML), or a workload file of the OpenMessaging Benchmark (.yaml).
     plan: PathBuf,
+    /// Sets a key in every workload, as in replicas=3; may be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = crate::how::key_value)]
+    set: Vec<(String, String)>,
     /// Only workloads whose name contains this.
     #[arg(long, default_value = "")]
     only: String,
@@ -33,7 +40,13 @@ pub struct Args {
 
 /// `campaign`.
 pub fn run(args: &Args) -> io::Result<()> {
-    let mut plan = Plan::read(&args.plan)?;
+    let mut file = plan::read_table(&args.plan)?;
+    for (key, value) in &args.set {
+        for workload in plan::workloads(&mut file) {
+            workload.insert(key.replace('-', "_"), value.parse().unwrap_or_else(|_| value.as_str().into()));
+        }
+    }
+    let mut plan = Plan::of(file).map_err(|why| plan::in_file(&args.plan, why))?;
     plan.items.retain(|item| item.name.contains(&args.only));
     if plan.items.is_empty() {
         return Err(io::Error::other(format!("no workload matches {:?}", args.only)));
@@ -61,8 +74,7 @@ pub fn groups(args: &GroupsArgs) -> io::Result<()> {
 /// A workload as a subcommand: a campaign of one.
 pub fn one_workload(workload: &Workload, args: Vec<String>) -> io::Result<()> {
     let name = args.first().cloned().unwrap_or_default();
-    let (family, varied) = (name.clone(), std::collections::BTreeMap::new());
-    let item = Item { name, family, varied, args, workload: workload.clone(), below: Default::default() };
+    let item = Item::new(name, args, Job::Load(workload.clone().into()));
     print(&all(&Plan { rounds: 3, items: vec![item] }, workload.how().once)?)
 }
 
@@ -85,87 +97,145 @@ fn print(made: &Made) -> io::Result<()> {
 /// # Errors
 /// What no workload can do without: files, nodes that cannot share a workload.
 pub fn all(plan: &Plan, once: &Once) -> io::Result<Made> {
-    if let Some(item) = plan.items.iter().find(|item| !once.nodes.is_empty() && !item.workload.work().divides()) {
+    if let Some(item) =
+        plan.items.iter().find(|item| !once.nodes.is_empty() && !item.workload().is_some_and(|it| it.work().divides()))
+    {
         return Err(io::Error::other(format!("{}: this workload cannot be divided among nodes", item.name)));
     }
-    interrupt::watch()?;
-    on_last_core();
-    let rounds = once.runs.unwrap_or(plan.rounds).max(1);
-    let machine = Machine::here(&once.servers.dir);
-    let mut json = match &once.json {
-        Some(path) => Some(File::options().create(true).append(true).open(path)?),
-        None => None,
-    };
-    let progress = Progress::of(plan.items.len() * (rounds + 1));
-    let (mut runs, mut failed, mut kept) = (Vec::new(), Vec::new(), Vec::new());
-    for (index, item) in plan.items.iter().enumerate() {
-        let of = format!("[{}/{}] {}", index + 1, plan.items.len(), item.name);
-        let outcome = contender::of(once, item, std::mem::take(&mut kept)).and_then(|mut contenders| {
-            let mut tell = |run: Run| {
-                let (round, server, cost, unit) = (run.round, &run.server, run.cost(), run.unit());
-                progress.tell(&format!("{of}, run {round} of {rounds}, {server}: {cost:.3} {unit}"));
-                if run.round > 0 {
-                    if let Some(json) = &mut json {
-                        writeln!(json, "{}", serde_json::to_string(&run)?)?;
-                    }
-                    runs.push(run);
-                }
-                Ok(())
-            };
-            let rounds = Rounds { item, once, rounds, machine: &machine, progress: &progress };
-            rounds.in_turn(&mut contenders, &mut tell)?;
-            if once.keep_brokers && plan.items.get(index + 1).is_some_and(|next| contender::can_share(item, next)) {
-                kept = contenders;
-            }
-            Ok(())
-        });
-        match outcome {
-            Err(_) if interrupt::requested() => break,
-            Err(error) => {
-                progress.tell(&format!("{of} failed: {error}"));
-                failed.push(format!("{}: {error}", item.name));
-            }
-            Ok(()) => failed.extend(limits::violations(&item.name, &item.below, &runs)),
+    let mut campaign = Campaign::start(once, plan.items.iter().map(|item| plan.rounds_of(item, once)).sum())?;
+    for item in plan.items.iter().take_while(|_| !interrupt::requested()) {
+        if campaign.measure(item, 1..=plan.rounds_of(item, once)) {
+            campaign.made.failed.extend(limits::violations(&item.name, &item.below, &campaign.made.runs));
         }
     }
-    Ok(Made { runs, failed })
+    Ok(campaign.made)
 }
 
-/// All rounds of one workload.
-struct Rounds<'a> {
-    item: &'a Item,
+/// Measures workloads one after the other.
+pub struct Campaign<'a> {
     once: &'a Once,
-    rounds: usize,
-    machine: &'a Machine,
-    progress: &'a Progress,
+    machine: Machine,
+    progress: Progress,
+    json: Option<File>,
+    /// The brokers of the last workload.
+    kept: Option<(Needs, Vec<Contender>)>,
+    /// Noted in each run.
+    pub build: String,
+    pub made: Made,
 }
 
-impl Rounds<'_> {
-    /// On all servers in turn, each run told.
-    fn in_turn(&self, contenders: &mut [Contender], tell: &mut dyn FnMut(Run) -> io::Result<()>) -> io::Result<()> {
-        let mut counted = vec![(None, None); contenders.len()];
-        // The first round warms up: buffers, the page cache, Java's compiler.
-        for round in 0..=self.rounds {
-            for (contender, counted) in contenders.iter_mut().zip(&mut counted) {
-                self.progress.now(&format!("{} on {}", self.item.name, contender.name()));
-                let sample = run_once(contender, self.item, self.once, round == 0 && self.once.syscalls)?;
-                if round == 0 {
-                    *counted = (sample.syscalls_per_request(), sample.syscalls_per_batch());
-                }
-                let (Sample { measured, used, .. }, (per_request, per_batch)) = (sample, *counted);
-                let mut run = figures(self.item, contender.name(), measured, used, self.machine);
-                (run.round, run.syscalls_per_request) = (round, per_request);
-                run.figures.extend(per_batch.map(|calls| ("system calls per batch".to_owned(), calls)));
-                tell(run)?;
-                if round == 0 && used.jit.is_some() {
-                    warm_up::until_settled(self.once.warm_up, || {
-                        let sample = run_once(contender, self.item, self.once, false)?;
-                        Ok(sample.used.jit.unwrap_or_default() / sample.measured.seconds)
-                    })?;
-                }
-            }
-            self.progress.round();
+impl<'a> Campaign<'a> {
+    pub fn start(once: &'a Once, rounds: usize) -> io::Result<Self> {
+        interrupt::watch()?;
+        stalls::watch();
+        let open =
+            |path: &Path| File::options().create(true).append(true).open(path).map_err(|it| plan::in_file(path, it));
+        let (machine, json) = (Machine::here(&once.servers.dir), once.json.as_deref().map(open).transpose()?);
+        let made = Made { runs: Vec::new(), failed: Vec::new() };
+        Ok(Self { once, machine, progress: Progress::of(rounds), json, kept: None, build: String::new(), made })
+    }
+
+    /// Returns whether all these rounds were measured.
+    pub fn measure(&mut self, item: &Item, rounds: RangeInclusive<usize>) -> bool {
+        let outcome = match &item.job {
+            Job::Load(workload) => self.load(item, workload, rounds),
+            Job::Program(program) => self.program(item, *program, rounds),
+        };
+        if let Some(error) = outcome.as_ref().err().filter(|_| !interrupt::requested()) {
+            self.progress.tell(&format!("{} failed: {error}", item.name));
+            self.made.failed.push(format!("{}: {error}", item.name));
         }
+        outcome.is_ok()
+    }
+
+    fn load(&mut self, item: &Item, workload: &Workload, rounds: RangeInclusive<usize>) -> io::Result<()> {
+        let (once, work, needs) = (self.once, workload.work(), Needs::of(workload));
+        // The generator has the CPUs that the brokers leave, or else the last one.
+        let is_remote = once.address.is_some_and(|address| !address.ip().is_loopback());
+        cpu::run_from(if is_remote {
+            0
+        } else {
+            workload.how().setting.cores.map_or(usize::MAX, |cores| cores as usize)
+        })?;
+        let mut kept = self.kept.take().filter(|(had, _)| *had == needs).map_or_else(Vec::new, |(_, kept)| kept);
+        let mut contenders = contender::of(once, item, workload, &mut kept)?;
+        let warm_ups = contenders.iter_mut().map(|it| self.warm_up(it, item, work)).collect::<io::Result<Vec<_>>>()?;
+        for round in rounds {
+            let mut runs = Vec::new();
+            for (contender, warm_up) in contenders.iter_mut().zip(&warm_ups) {
+                self.progress.now(&format!("{} on {}", item.name, contender.name()));
+                let mut run = figures(
+                    work,
+                    run_once(contender, item, work, once, false)?,
+                    self.blank(item, contender.name(), round),
+                );
+                run.syscalls_per_request = warm_up.syscalls_per_request();
+                run.figures
+                    .extend(warm_up.syscalls_per_batch().map(|calls| ("system calls per batch".to_owned(), calls)));
+                self.progress.tell(&format!(
+                    "{}, run {round}, {}: {:.3} {}",
+                    item.name,
+                    run.server,
+                    run.cost(),
+                    run.unit()
+                ));
+                runs.push(run);
+            }
+            self.save(runs)?;
+        }
+        kept.extend(contenders.into_iter().filter(|it| matches!(it, Contender::Own { .. } | Contender::Cluster(_))));
+        self.kept = once.keep_brokers.then_some((needs, kept));
+        Ok(())
+    }
+
+    /// For buffers, the page cache and Java's compiler. Returns the first run, in which system calls are counted.
+    fn warm_up(&self, contender: &mut Contender, item: &Item, work: &dyn Work) -> io::Result<Sample> {
+        self.progress.tell(&format!("{}: warming up {}", item.name, contender.name()));
+        let shorter = work.warm_up_work();
+        let mut run = |syscalls| run_once(contender, item, shorter.as_deref().unwrap_or(work), self.once, syscalls);
+        let first = run(self.once.syscalls)?;
+        if let Some(load) = first.jit_load() {
+            let again = || Ok(run(false)?.jit_load().unwrap_or_default());
+            warm_up::until_settled(self.once.warm_up, load <= warm_up::SETTLED_LOAD, again)?;
+        }
+        Ok(first)
+    }
+
+    fn program(&mut self, item: &Item, program: Program, mut rounds: RangeInclusive<usize>) -> io::Result<()> {
+        self.kept = None;
+        cpu::run_from(0)?;
+        while !rounds.is_empty() {
+            interrupt::check()?;
+            self.progress.tell(&format!("{}, run {}", item.name, rounds.start()));
+            let began = Instant::now();
+            let measured = program.run(item, self.once, rounds.clone().count())?;
+            let stalls = stalls::between(began, Instant::now());
+            for (servers, round) in measured.into_iter().zip(&mut rounds) {
+                let run = |(server, figures): (String, _)| Run {
+                    figures,
+                    stalls: stalls.clone(),
+                    ..self.blank(item, &server, round)
+                };
+                self.save(servers.into_iter().map(run).collect())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn blank(&self, item: &Item, server: &str, round: usize) -> Run {
+        let Item { name: workload, family, varied, args, .. } = item.clone();
+        let (server, machine, build) = (server.to_owned(), self.machine.clone(), self.build.clone());
+        Run { workload, family, varied, args, server, round, machine, build, ..Run::default() }
+    }
+
+    /// In one write, so that a resumed campaign finds only whole rounds.
+    fn save(&mut self, round: Vec<Run>) -> io::Result<()> {
+        if let Some(json) = &mut self.json {
+            let lines = round.iter().map(|run| Ok(serde_json::to_string(run)? + "\n"));
+            json.write_all(lines.collect::<io::Result<String>>()?.as_bytes())?;
+        }
+        self.made.runs.extend(round);
+        self.progress.round();
         Ok(())
     }
 }
@@ -178,6 +248,11 @@ struct Sample {
 }
 
 impl Sample {
+    /// The part of a core that a JVM spent on compiling.
+    fn jit_load(&self) -> Option<f64> {
+        Some(self.used.jit? / self.measured.seconds)
+    }
+
     fn syscalls_per_request(&self) -> Option<f64> {
         Some(self.syscalls? as f64 / self.measured.requests.max(1) as f64)
     }
@@ -187,8 +262,14 @@ impl Sample {
     }
 }
 
-fn run_once(contender: &mut Contender, item: &Item, once: &Once, count_syscalls: bool) -> io::Result<Sample> {
-    let (work, name) = (item.workload.work(), contender.name().to_owned());
+fn run_once(
+    contender: &mut Contender,
+    item: &Item,
+    work: &dyn Work,
+    once: &Once,
+    count_syscalls: bool,
+) -> io::Result<Sample> {
+    let name = contender.name().to_owned();
     let warm_page_cache =
         || cpu::warm_page_cache(&once.servers.dir, (work.written_bytes() as usize * 3 / 2).min(4 << 30));
     let measure = |target: &Target, ground: &Ground| {
@@ -211,15 +292,17 @@ fn run_once(contender: &mut Contender, item: &Item, once: &Once, count_syscalls:
             return Ok(Sample { measured, used: run.used, syscalls: None });
         }
         Contender::BareBroker { partitions } => {
-            let (size, dir) = (*partitions as usize, once.servers.dir.clone());
-            let server = child::Server::start(&ServeArgs { kind: child::Kind::Broker, core: 0, size, dir })?;
+            let (_servers, target) = child::Server::start_brokers(work.replicas(), *partitions, &once.servers.dir)?;
             warm_page_cache()?;
-            let target = Target::at(server.address, Gauge::Process(server.pid()));
             return measure(&target, &Ground { topics: vec![kafka::fresh_topic("floor")] });
         }
         Contender::Own { server, .. } => {
             warm_page_cache()?;
             (server.target(), Some(server))
+        }
+        Contender::Cluster(cluster) => {
+            warm_page_cache()?;
+            (cluster.target(), None)
         }
         Contender::Other(_, target) => (target.clone(), None),
     };
@@ -235,25 +318,19 @@ fn run_once(contender: &mut Contender, item: &Item, once: &Once, count_syscalls:
         _ => target,
     };
     let sample = measure(&target, &ground);
-    for topic in &ground.topics {
-        let _ = kafka::delete_topic(target.address, topic);
-    }
+    ground.remove(&target);
     sample
 }
 
-fn figures(item: &Item, server: &str, measured: Measured, used: Used, machine: &Machine) -> Run {
-    let measured = if used.jit.is_some() { measured.with("JIT % of CPU", used.jit_share() * 100.0) } else { measured };
+fn figures(work: &dyn Work, sample: Sample, blank: Run) -> Run {
+    let (jit_load, Sample { measured, used, .. }) = (sample.jit_load(), sample);
     let busy = used.machine.map(|seconds| seconds / measured.seconds / cpu::allowed_count() as f64 * 100.0);
-    let measured =
-        busy.filter(|it| it.is_finite()).into_iter().fold(measured, |all, it| all.with("machine % busy", it));
+    let measured = measured
+        .with("JIT % of CPU", used.jit.map(|_| used.jit_share() * 100.0))
+        .with(JIT_LOAD, jit_load.map(|load| load * 100.0))
+        .with(MACHINE_BUSY, busy);
     Run {
-        workload: item.name.clone(),
-        family: item.family.clone(),
-        varied: item.varied.clone(),
-        args: item.args.clone(),
-        server: server.to_owned(),
-        round: 0,
-        per: item.workload.work().unit(),
+        per: work.unit(),
         requests: measured.requests,
         records: measured.records,
         bytes: measured.bytes,
@@ -265,10 +342,10 @@ fn figures(item: &Item, server: &str, measured: Measured, used: Used, machine: &
         context_switches: used.context_switches,
         dirtied_bytes: used.dirtied_bytes,
         written_back_bytes: used.written_back_bytes,
-        syscalls_per_request: None,
-        open_loop: item.workload.work().open_loop(),
+        open_loop: work.open_loop(),
         latency_us: result::percentiles(&measured.latency),
         figures: measured.figures,
-        machine: machine.clone(),
+        stalls: used.period.map(|(from, until)| stalls::between(from, until)).unwrap_or_default(),
+        ..blank
     }
 }

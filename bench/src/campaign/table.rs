@@ -6,15 +6,18 @@ use std::io::{self, Write};
 /// Prints one line for each workload and server.
 pub fn print(runs: &[Run], out: &mut impl Write) -> io::Result<()> {
     if let Some(run) = runs.first() {
-        let machine = &run.machine;
-        let (kernel, cpu, cpus, fs) = (&machine.kernel, &machine.cpu, machine.cpus, &machine.file_system);
-        writeln!(out, "{cpu}, {cpus} CPUs, {:.0} GB, Linux {kernel}, {fs}", machine.memory_bytes as f64 / 1e9)?;
+        writeln!(out, "{}", run.machine)?;
     }
     let all = result::series(runs);
     for series in &all {
         let cost = series.spread(Run::cost);
         let unit = series.runs.first().map_or("", |run| run.unit());
         write!(out, "{:<32} {:<8} ", series.workload, series.server)?;
+        if series.runs.iter().all(|run| run.latency_us.is_empty()) {
+            write!(out, "medians of {}", series.runs.len())?;
+            more(series, out)?;
+            continue;
+        }
         write!(out, "{:.3} {unit} ({:.3} to {:.3})", cost.median, cost.min, cost.max)?;
         for (name, ratio) in ratios(&all, series, cost) {
             write!(out, ", {ratio:.2} x {name}")?;
@@ -55,9 +58,11 @@ fn more(series: &Series<'_>, out: &mut impl Write) -> io::Result<()> {
         }
     }
     for name in series.runs.first().map(|run| run.figures.keys()).into_iter().flatten() {
-        let value = series.spread(|run| run.figures.get(name).copied().unwrap_or(f64::NAN)).median;
+        let value = series.spread(|run| run.figure(name)).median;
         write!(out, "; {name} {value:.*}", if value.fract() == 0.0 { 0 } else { 2 })?;
     }
+    write!(out, "; longest stall of the machine {} ms", series.spread(|run| run.figure("longest stall")).max)?;
+    super::marks::of(series).iter().try_for_each(|(sign, meaning)| write!(out, " {sign} {meaning}"))?;
     writeln!(out)
 }
 

@@ -95,6 +95,11 @@ pub fn histogram() -> io::Result<Histogram<u64>> {
     Histogram::new(3).map_err(io::Error::other)
 }
 
+/// A percentile in milliseconds.
+pub fn ms(latency: &Histogram<u64>, percentile: f64) -> f64 {
+    latency.value_at_percentile(percentile) as f64 / 1e6
+}
+
 /// Pins the calling thread to the last CPU: servers on one core have the first.
 pub fn on_last_core() {
     if let Some(last) = core_affinity::get_core_ids().and_then(|ids| ids.last().copied()) {

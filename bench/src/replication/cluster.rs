@@ -1,21 +1,23 @@
 //! The processes of a cluster, with default settings, and its topics. Node 0 is the controller.
 
 use super::{Args, relay};
+use crate::leaders::metadata;
 use crate::nodes::{Nodes, WAIT_MAX, connect, wait_until};
-use crate::server::{Kind, java};
+use crate::server::{Kind, Setup, java};
+use crate::target::{Gauge, Target};
 use crate::{cpu, kafka, warm_up};
 use corelog::protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use corelog::protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use corelog::protocol::messages::metadata_request::MetadataRequestTopic;
 use corelog::protocol::messages::metadata_response::MetadataResponsePartition;
 use corelog::protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, CreateTopicsRequest, CreateTopicsResponse,
-    MetadataRequest, MetadataResponse,
 };
 use corelog::protocol::{ApiKey, Message};
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
@@ -27,36 +29,52 @@ pub struct Cluster {
     pub kind: Kind,
     /// The controller and the brokers.
     pub nodes: Nodes,
-    kafka_libs: PathBuf,
-    has_java_controller: bool,
+    controller: Kind,
+    brokers: Setup,
+    rtt_ms: Arc<AtomicU64>,
 }
 
-/// The brokers and at most one topic, as one broker knows them.
-pub fn metadata(address: SocketAddr, topic: Option<&str>) -> io::Result<MetadataResponse> {
-    let topics = topic.into_iter().map(|name| MetadataRequestTopic { name: Some(name.into()), ..Default::default() });
-    let request =
-        MetadataRequest { topics: Some(topics.collect()), allow_auto_topic_creation: false, ..Default::default() };
-    connect(address, Duration::from_secs(5))?.ask(ApiKey::Metadata, 12, &request)
+/// How a cluster is started.
+pub struct ClusterSetup<'a> {
+    /// corelog, which formats the brokers' directories.
+    pub binary: &'a Path,
+    pub dir: &'a Path,
+    pub controller: Kind,
+    /// The CPUs that the brokers share, and the properties of all nodes.
+    pub brokers: Setup,
+    pub rtt_ms: Option<u64>,
 }
 
 impl Cluster {
     /// Returns when all brokers are unfenced.
-    pub fn start(kind: Kind, args: &Args) -> io::Result<Self> {
-        let has_java_controller = !args.own_controller || matches!(kind, Kind::Kafka(_));
-        let mut nodes = Nodes::new(&args.dir, 8)?;
+    pub fn start(kind: Kind, setup: &ClusterSetup<'_>) -> io::Result<Self> {
+        let mut nodes = Nodes::new(setup.dir, 8)?;
         let behind_relays = nodes.addresses.split_off(4);
-        let mut cluster = Self { kind, nodes, kafka_libs: args.kafka_libs.clone(), has_java_controller };
-        (0..4).try_for_each(|node| cluster.format(node, behind_relays[node], args))?;
+        let rtt_ms = Arc::new(setup.rtt_ms.unwrap_or_default().into());
+        let mut cluster =
+            Self { kind, nodes, controller: setup.controller.clone(), brokers: setup.brokers.clone(), rtt_ms };
+        (0..4).try_for_each(|node| cluster.format(node, behind_relays[node], setup))?;
         cluster.start_nodes(&[0])?;
         cluster.start_nodes(&BROKERS)?;
         Ok(cluster)
     }
 
-    fn format(&self, node: usize, behind_relay: SocketAddr, args: &Args) -> io::Result<()> {
+    /// For a cluster that was started with a round-trip time.
+    pub fn set_rtt_ms(&self, rtt_ms: u64) {
+        self.rtt_ms.store(rtt_ms, Ordering::Relaxed);
+    }
+
+    /// All brokers together.
+    pub fn target(&self) -> Target {
+        let gauge = Gauge::Processes(BROKERS.map(|node| self.nodes.pid(node)).into());
+        Target { data: Some(self.nodes.data(1)), ..Target::at(self.nodes.addresses[1], gauge) }
+    }
+
+    fn format(&self, node: usize, behind_relay: SocketAddr, setup: &ClusterSetup<'_>) -> io::Result<()> {
         let (role, listener) = if node == 0 { ("controller", "CONTROLLER") } else { ("broker", "PLAINTEXT") };
         let mut listeners = format!("{listener}://{}", self.nodes.addresses[node]);
-        if let Some(rtt_ms) = args.rtt_ms.filter(|_| node > 0) {
-            let relay = relay::start(behind_relay, Duration::from_millis(rtt_ms))?;
+        if setup.rtt_ms.is_some() && node > 0 {
+            let relay = relay::start(behind_relay, self.rtt_ms.clone())?;
             listeners = format!(
                 "{listeners},PEER://{behind_relay}\nadvertised.listeners={listeners},PEER://{relay}\n\
                  inter.broker.listener.name=PEER\n\
@@ -68,13 +86,11 @@ impl Cluster {
              min.insync.replicas=2\nlog.retention.ms=-1\n\
              log.segment.delete.delay.ms=100\nlog.initial.task.delay.ms=100\n{}\n",
             self.nodes.addresses[0],
-            args.overrides.join("\n"),
+            Vec::from_iter(self.brokers.properties.iter().map(|(key, value)| format!("{key}={value}"))).join("\n"),
         );
-        let (mut command, tool) = match node {
-            0 if self.has_java_controller => {
-                (java(&self.kafka_libs)(&["-XX:TieredStopAtLevel=1"]), "kafka.tools.StorageTool")
-            }
-            _ => (Command::new(&args.binary), "storage"),
+        let (mut command, tool) = match &self.controller {
+            Kind::Kafka(libs) if node == 0 => (java(libs)(&["-XX:TieredStopAtLevel=1"]), "kafka.tools.StorageTool"),
+            _ => (Command::new(setup.binary), "storage"),
         };
         self.nodes.format(node, &text, command.arg(tool))
     }
@@ -82,13 +98,12 @@ impl Cluster {
     /// Returns when they serve.
     pub fn start_nodes(&mut self, nodes: &[usize]) -> io::Result<()> {
         for &node in nodes {
-            let command = match &self.kind {
+            let mut command = match &self.controller {
                 // The controller is not measured; its optimizing compiler would only disturb the brokers.
-                _ if node == 0 && self.has_java_controller => {
-                    java(&self.kafka_libs)(&["-XX:TieredStopAtLevel=1", "kafka.Kafka"])
-                }
-                kind => kind.command(),
+                Kind::Kafka(libs) if node == 0 => java(libs)(&["-XX:TieredStopAtLevel=1", "kafka.Kafka"]),
+                _ => self.kind.command(),
             };
+            Setup { cores: self.brokers.cores.filter(|_| node > 0), ..Setup::default() }.confine(&mut command);
             self.nodes.spawn(node, command)?;
         }
         wait_until("the nodes are ready", || {
@@ -106,7 +121,7 @@ impl Cluster {
             return Ok(());
         }
         let compiled = || BROKERS.iter().map(|node| self.jit_time(*node)).sum::<io::Result<Duration>>();
-        warm_up::until_settled(if args.quick { args.seconds } else { warm_up::SECONDS_MAX }, || {
+        warm_up::until_settled(if args.quick { args.seconds } else { args.warm_up }, false, || {
             let (before, began) = (compiled()?, Instant::now());
             work()?;
             Ok(compiled()?.saturating_sub(before).div_duration_f64(began.elapsed()))

@@ -6,10 +6,11 @@ mod relay;
 mod rows;
 mod steady;
 
-use crate::figures::{Figures, table};
+pub use cluster::{BROKERS, Cluster, ClusterSetup};
+
+use crate::figures::{self, Figures};
 use crate::interrupt;
-use crate::server::Kind;
-use cluster::Cluster;
+use crate::server::{Kind, Setup};
 use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -59,8 +60,11 @@ pub struct Args {
     #[arg(long, default_value_t = 3000, value_parser = clap::value_parser!(u16).range(1..=9000))]
     partitions: u16,
     /// A property of all nodes.
-    #[arg(long = "override", value_name = "KEY=VALUE")]
-    overrides: Vec<String>,
+    #[arg(long = "override", value_name = "KEY=VALUE", value_parser = crate::how::key_value)]
+    overrides: Vec<(String, String)>,
+    /// Wait up to this many seconds per measurement for the JIT compilers to settle.
+    #[arg(long, default_value_t = crate::warm_up::SECONDS_MAX)]
+    warm_up: u64,
 }
 
 /// In the order in which they run: restarts leave a JVM cold, and the idle partitions are not deleted.
@@ -103,13 +107,17 @@ pub fn run(args: &Args) -> io::Result<()> {
     if outcome.is_ok() && !args.only_corelog {
         outcome = measure(Kind::Kafka(args.kafka_libs.clone()), args, &mut kafka);
     }
-    print!("{}", table(&corelog, &kafka));
+    figures::report(&corelog, &kafka)?;
     interrupt::check().and(outcome)
 }
 
 fn measure(kind: Kind, args: &Args, figures: &mut Figures) -> io::Result<()> {
     let (name, began) = (kind.name(), Instant::now());
-    let mut cluster = Cluster::start(kind, args)?;
+    let controller = if args.own_controller { kind.clone() } else { Kind::Kafka(args.kafka_libs.clone()) };
+    let properties = args.overrides.iter().map(|(key, value)| (key.clone().into(), value.clone())).collect();
+    let brokers = Setup { properties, ..Setup::default() };
+    let setup = ClusterSetup { binary: &args.binary, dir: &args.dir, controller, brokers, rtt_ms: args.rtt_ms };
+    let mut cluster = Cluster::start(kind, &setup)?;
     for row in args.rows.iter().collect::<std::collections::BTreeSet<_>>() {
         eprintln!("{name}, after {} s: {row:?}", began.elapsed().as_secs());
         let outcome = match row {

@@ -1,7 +1,8 @@
 //! A producer that follows its partition's leader, and writes for as long as something else takes.
 
-use super::cluster::{BROKERS, metadata};
+use super::cluster::BROKERS;
 use crate::kafka;
+use crate::leaders::metadata;
 use crate::load::histogram;
 use crate::nodes::{WAIT_MAX, connect};
 use crate::workload::pause;

@@ -3,13 +3,12 @@
 use super::cluster::{BROKERS, Cluster};
 use super::producer::Producer;
 use super::{Args, Figures};
-use crate::load::{Frames, Length, Load, Replies};
+use crate::load::{Frames, Length, Load, Replies, ms};
 use crate::nodes::{run_to_end, wait_until};
 use crate::server::Kind;
 use crate::workload::{NoGate, pause};
 use crate::{cpu, kafka};
 use bytes::Bytes;
-use hdrhistogram::Histogram;
 use nix::sys::signal::Signal;
 use std::io;
 use std::process::Command;
@@ -22,11 +21,6 @@ const LARGE_BATCH_RECORDS: usize = 1030;
 const PARTITIONS: usize = 4;
 /// Of the row latency. Kafka serves the requests of one connection one after the other.
 const CONNECTIONS: usize = 64;
-
-/// A percentile in milliseconds.
-pub fn ms(latency: &Histogram<u64>, percentile: f64) -> f64 {
-    latency.value_at_percentile(percentile) as f64 / 1e6
-}
 
 /// Sends a multiple of five `requests` to broker 1, in a closed loop.
 fn send(

@@ -44,6 +44,8 @@ pub struct Member {
     pub id: String,
     /// The member's epoch, or the generation.
     pub epoch: i32,
+    /// Of the classic protocol.
+    pub session_timeout_ms: i32,
     /// KIP-848: what it was given.
     pub assigned: Vec<TopicPartitions>,
 }
@@ -66,6 +68,7 @@ impl Member {
             topic: topic.to_owned(),
             id: format!("member-{number:06}"),
             epoch: 0,
+            session_timeout_ms: 60_000,
             assigned: Vec::new(),
         })
     }
@@ -161,7 +164,7 @@ impl Member {
         let protocol = JoinGroupRequestProtocol { name: "range".into(), metadata: subscription(&self.topic) };
         let request = JoinGroupRequest {
             group_id: self.group.as_str().into(),
-            session_timeout_ms: 60_000,
+            session_timeout_ms: self.session_timeout_ms,
             rebalance_timeout_ms: REBALANCE_MS,
             member_id: if self.epoch == 0 { "".into() } else { self.id.as_str().into() },
             protocol_type: "consumer".into(),
@@ -216,6 +219,11 @@ impl Member {
         match reply.error_code {
             0 => Ok(true),
             27 => Ok(false),
+            // UNKNOWN_MEMBER_ID: its session has expired, and it must join as a new member.
+            25 => {
+                self.epoch = 0;
+                Ok(false)
+            }
             code => Err(wrong("Heartbeat", code)),
         }
     }

@@ -3,12 +3,14 @@
 
 mod batches;
 mod member;
+mod overload;
 mod paced;
 mod tail;
 
 pub use batches::NoGate;
+pub use capacity::{CAPACITY, DISK_AT_LIMIT, GENERATOR_AT_LIMIT};
 pub use idle::pause;
-pub use steady::{BATCHES_PER_SECOND, Steady};
+pub use steady::{BATCHES_PER_SECOND, DROPPED, GENERATOR_BUSY};
 
 use crate::floor::Floor;
 use crate::how::With;
@@ -24,6 +26,15 @@ use std::io;
 pub struct Ground {
     /// Its topics; deleted afterwards.
     pub topics: Vec<String>,
+}
+
+impl Ground {
+    /// Deletes the topics, as far as the server still answers.
+    pub fn remove(&self, on: &Target) {
+        for topic in &self.topics {
+            let _ = crate::kafka::delete_topic(on.address, topic);
+        }
+    }
 }
 
 /// What a workload does, and how it is counted.
@@ -73,6 +84,16 @@ pub trait Work: Sync {
         false
     }
 
+    /// The replication factor of its topics.
+    fn replicas(&self) -> usize {
+        1
+    }
+
+    /// A shorter load that warms a server up for this one.
+    fn warm_up_work(&self) -> Option<Box<dyn Work>> {
+        None
+    }
+
     /// Whether several nodes can share it.
     fn divides(&self) -> bool {
         false
@@ -88,7 +109,7 @@ pub trait Work: Sync {
 }
 
 /// What the CPU time of a server is divided by.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Unit {
     /// GB of payload.
@@ -98,6 +119,7 @@ pub enum Unit {
     /// Seconds: the part of a core.
     Time,
     /// Nothing: what the whole took.
+    #[default]
     Whole,
 }
 
@@ -132,10 +154,10 @@ impl Measured {
         }
     }
 
-    /// With one more thing to say.
+    /// With one more thing to say, if it is a number: JSON has no others.
     #[must_use]
-    pub fn with(mut self, name: &str, value: f64) -> Self {
-        self.figures.insert(name.to_owned(), value);
+    pub fn with(mut self, name: &str, value: impl Into<Option<f64>>) -> Self {
+        self.figures.extend(value.into().filter(|value| value.is_finite()).map(|value| (name.to_owned(), value)));
         self
     }
 
@@ -153,6 +175,14 @@ impl Measured {
             self.figures.entry(name).or_insert(value);
         });
         Ok(())
+    }
+}
+
+impl Workload {
+    /// From a command line without quotes.
+    pub fn parse(line: &str) -> io::Result<Self> {
+        let words: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
+        crate::campaign::workload_of(&words).map_err(io::Error::other)
     }
 }
 

@@ -1,104 +1,120 @@
-//! An idempotent producer with `acks=all`. It does not retry: any error fails the run.
+//! Idempotent producers with `acks=all`. They do not retry: any error fails the run.
 
-use super::accumulator::Accumulator;
+use super::accumulator::{Accumulator, BATCH_BYTES_MAX};
+use super::route::Route;
 use super::run::Run;
-use super::schedule::key;
-use crate::kafka::{self, Codec};
-use crate::ready;
+use super::schedule::RecordSchedule;
+use super::{Counts, Steady};
 use crate::wire::Connection;
+use crate::{kafka, ready};
 use bytes::Bytes;
 use corelog::base::{Offset, ProducerEpoch, ProducerId};
 use corelog::protocol::ApiKey;
 use corelog::record::BatchBuilder;
 use corelog::record::header::sequence_plus;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::io;
-use std::net::SocketAddr;
+use std::sync::LazyLock;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-/// The default of `max.in.flight.requests.per.connection`.
-const IN_FLIGHT_MAX: usize = 5;
 const ACKS_ALL: i16 = -1;
 /// Values start within so much text: far more than a batch holds, so that no value repeats in one.
 const TEXT_BYTES: usize = 1 << 20;
+static TEXT: LazyLock<Vec<u8>> = LazyLock::new(|| kafka::text(2 * TEXT_BYTES));
+/// With `--drop-late`, how long after the end a record may still be sent.
+const GRACE: Duration = Duration::from_millis(100);
 
+/// One producer's connection to one leader.
 pub struct Producer<'a> {
+    work: &'a Steady,
+    route: &'a Route,
     connection: Connection,
-    topic: &'a str,
     id: ProducerId,
     epoch: ProducerEpoch,
-    text: Vec<u8>,
-    value_bytes: usize,
-    compression: Option<Codec>,
-    /// What a record takes in a batch, estimated from a sample.
-    record_bytes: usize,
+    schedule: RecordSchedule,
+    accumulator: Accumulator,
+    sequences: Vec<i32>,
+    unsent: u64,
 }
 
-/// What was sent after the warm-up.
-#[derive(Default)]
-pub struct Produced {
-    pub requests: u64,
-    pub batches: u64,
-    pub records: u64,
+/// Sends the records of all producers in the order in which they are ready, and waits for the acknowledgements.
+pub fn produce(mut producers: Vec<Producer<'_>>, run: &Run) -> io::Result<Counts> {
+    let mut counts = Counts::new()?;
+    let entry = |(index, producer): (usize, &mut Producer<'_>)| Some(Reverse((producer.next_send_at(run)?, index)));
+    let mut queue: BinaryHeap<_> = producers.iter_mut().enumerate().filter_map(entry).collect();
+    while let Some(Reverse((_, index))) = queue.pop() {
+        producers[index].send_next(run, &mut counts)?;
+        queue.extend(entry((index, &mut producers[index])));
+    }
+    for producer in &mut producers {
+        producer.await_responses(0)?;
+        counts.dropped += producer.unsent;
+    }
+    Ok(counts)
 }
 
 impl<'a> Producer<'a> {
-    pub fn connect(
-        address: SocketAddr,
-        topic: &'a str,
-        value_bytes: usize,
-        compression: Option<Codec>,
-    ) -> io::Result<Self> {
-        let mut connection = Connection::open(address)?;
+    pub fn connect(work: &'a Steady, route: &'a Route, phase: f64) -> io::Result<Self> {
+        let mut connection = Connection::open(route.address)?;
         let (id, epoch) = ready::producer_id(&mut connection, None)?;
-        let (id, epoch, text) = (ProducerId(id), ProducerEpoch(epoch), kafka::text(TEXT_BYTES + value_bytes));
-        let mut producer = Self { connection, topic, id, epoch, text, value_bytes, compression, record_bytes: 0 };
+        let partitions = route.partitions.len() as u32;
+        let rate = work.rate as f64 * f64::from(partitions) / work.producer_partitions() as f64;
+        let records = (rate * work.end().as_secs_f64() - phase).ceil() as u64;
+        let mut schedule = RecordSchedule { interval_ns: 1e9 / rate, phase, records, partitions, sticky_records: 1 };
         let sample: Vec<u64> = (0..16).collect();
-        producer.record_bytes = producer.batch(&sample, 0)?.len().div_ceil(sample.len());
-        Ok(producer)
-    }
-
-    /// Sends all records of the run, and waits for their acknowledgements.
-    pub fn produce(mut self, run: &Run) -> io::Result<Produced> {
-        let mut accumulator = Accumulator::new(run.schedule, self.record_bytes);
-        let mut sequences = vec![0; run.schedule.partitions as usize];
-        let (mut produced, mut in_flight) = (Produced::default(), 0);
-        while let Some(planned) = accumulator.next_request(run.now()).filter(|_| !run.is_stopped()) {
-            // Built before it is due, so that the latency does not include the bench's own compression.
-            let mut batches = Vec::with_capacity(planned.batches.len());
-            for (partition, records) in &planned.batches {
-                batches.push((*partition as i32, self.batch(records, sequences[*partition])?));
-                sequences[*partition] = sequence_plus(sequences[*partition], records.len() as i32);
-            }
-            let request = kafka::produce_batches(self.topic, ACKS_ALL, None, batches);
-            run.sleep_until(planned.send_at);
-            self.connection.send(ApiKey::Produce, kafka::PRODUCE_VERSION, &request)?;
-            if run.is_measured(run.now()) {
-                produced.requests += 1;
-                produced.batches += planned.batches.len() as u64;
-                produced.records += planned.batches.iter().map(|(_, records)| records.len() as u64).sum::<u64>();
-            }
-            // A response is read only when its slot is needed. That blocks only if the broker has not sent it yet.
-            in_flight += 1;
-            if in_flight == IN_FLIGHT_MAX {
-                self.await_response()?;
-                in_flight -= 1;
-            }
+        let record_bytes = fill(BatchBuilder::new(Offset(0)), work, &schedule, &sample)?.len().div_ceil(sample.len());
+        if work.sticky {
+            schedule.sticky_records = (BATCH_BYTES_MAX / record_bytes).max(1) as u64;
         }
-        (0..in_flight).try_for_each(|_| self.await_response())?;
-        Ok(produced)
+        let (id, epoch, accumulator) = (ProducerId(id), ProducerEpoch(epoch), Accumulator::new(schedule, record_bytes));
+        let sequences = vec![0; route.partitions.len()];
+        Ok(Self { work, route, connection, id, epoch, schedule, accumulator, sequences, unsent: records })
     }
 
-    fn await_response(&mut self) -> io::Result<()> {
-        kafka::check_produce_response(&self.connection.receive()?.parse()?)
+    fn next_send_at(&mut self, run: &Run) -> Option<Duration> {
+        let is_over = run.is_stopped() || (self.work.drop_late && run.now() > self.work.end() + GRACE);
+        self.accumulator.next_send_at(run.now()).filter(|_| !is_over)
     }
 
-    fn batch(&self, records: &[u64], base_sequence: i32) -> io::Result<Bytes> {
-        let mut builder = BatchBuilder::new(Offset(0)).producer(self.id, self.epoch, base_sequence);
-        let timestamp = corelog::ring::clock::now().wall;
-        for &record in records {
-            let value = &self.text[record as usize * self.value_bytes % TEXT_BYTES..][..self.value_bytes];
-            builder.append(timestamp, Some(&key(record)), Some(value), &[]);
+    fn send_next(&mut self, run: &Run, counts: &mut Counts) -> io::Result<()> {
+        // A response is read only when its slot is needed. That blocks only if the broker has not sent it yet.
+        self.await_responses(usize::from(self.work.in_flight) - 1)?;
+        let Some(planned) = self.accumulator.next_request(run.now()) else { return Ok(()) };
+        // Built before it is due, so that the latency does not include the bench's own compression.
+        let mut batches = Vec::with_capacity(planned.batches.len());
+        for (slot, records) in &planned.batches {
+            let ((partition, sent), sequence) = (&self.route.partitions[*slot], &mut self.sequences[*slot]);
+            let builder = BatchBuilder::new(Offset(0)).producer(self.id, self.epoch, *sequence);
+            batches.push((*partition, fill(builder, self.work, &self.schedule, records)?));
+            *sequence = sequence_plus(*sequence, records.len() as i32);
+            sent.fetch_add(records.len() as i64, Ordering::Relaxed);
+            self.unsent -= records.len() as u64;
         }
-        let plain = builder.build();
-        self.compression.map_or(Ok(plain.clone()), |codec| kafka::compress(&plain, codec))
+        let request = kafka::produce_batches(&self.route.topic, ACKS_ALL, None, batches);
+        run.sleep_until(planned.send_at);
+        if run.is_measured(run.now()) {
+            counts.produces += 1;
+            counts.batches += planned.batches.len() as u64;
+        }
+        self.connection.send(ApiKey::Produce, kafka::PRODUCE_VERSION, &request)
     }
+
+    fn await_responses(&mut self, in_flight_max: usize) -> io::Result<()> {
+        while self.connection.in_flight() > in_flight_max {
+            kafka::check_produce_response(&self.connection.receive()?.parse()?)?;
+        }
+        Ok(())
+    }
+}
+
+fn fill(mut builder: BatchBuilder, work: &Steady, schedule: &RecordSchedule, records: &[u64]) -> io::Result<Bytes> {
+    let (timestamp, value_bytes) = (corelog::ring::clock::now().wall, work.record as usize);
+    for &record in records {
+        let value = &TEXT[record as usize * value_bytes % TEXT_BYTES..][..value_bytes];
+        builder.append(timestamp, Some(&schedule.key(record)), Some(value), &[]);
+    }
+    let plain = builder.build();
+    work.compression.map_or(Ok(plain.clone()), |codec| kafka::compress(&plain, codec))
 }

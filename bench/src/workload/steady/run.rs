@@ -1,6 +1,5 @@
 //! The state that the threads of one run share.
 
-use super::schedule::RecordSchedule;
 use crate::interrupt;
 use std::io;
 use std::sync::OnceLock;
@@ -9,15 +8,17 @@ use std::time::{Duration, Instant};
 
 /// Times count from the start of the run.
 pub struct Run {
-    pub schedule: RecordSchedule,
-    started: Instant,
+    pub started: Instant,
     measured_from: OnceLock<Duration>,
+    measured_until: OnceLock<Duration>,
+    all_acknowledged: OnceLock<()>,
     failed: AtomicBool,
 }
 
 impl Run {
-    pub fn start(schedule: RecordSchedule) -> Self {
-        Self { schedule, started: Instant::now(), measured_from: OnceLock::new(), failed: AtomicBool::new(false) }
+    pub fn start() -> Self {
+        let (measured_from, measured_until, all_acknowledged, failed) = Default::default();
+        Self { started: Instant::now(), measured_from, measured_until, all_acknowledged, failed }
     }
 
     pub fn now(&self) -> Duration {
@@ -36,7 +37,23 @@ impl Run {
         *self.measured_from.get_or_init(|| self.now())
     }
 
+    pub fn stop_measuring(&self) -> Duration {
+        *self.measured_until.get_or_init(|| self.now())
+    }
+
+    pub fn finish_producing(&self) {
+        self.all_acknowledged.get_or_init(|| ());
+    }
+
+    pub fn is_producing(&self) -> bool {
+        self.all_acknowledged.get().is_none()
+    }
+
     pub fn is_measured(&self, time: Duration) -> bool {
+        self.is_after_warm_up(time) && self.measured_until.get().is_none_or(|until| time <= *until)
+    }
+
+    pub fn is_after_warm_up(&self, time: Duration) -> bool {
         self.measured_from.get().is_some_and(|from| time >= *from)
     }
 

@@ -1,5 +1,4 @@
-//! When each record is due, and its partition. Both follow from the record's number, so a consumer can time the
-//! records of a batch without decompressing it.
+//! When each record of one producer is due, and its partition.
 
 use corelog::client::producer::partitioner::murmur2;
 use std::collections::VecDeque;
@@ -8,24 +7,36 @@ use std::time::Duration;
 /// Records are numbered from 0, and times count from the start of the run.
 #[derive(Clone, Copy)]
 pub struct RecordSchedule {
-    pub records_per_second: u64,
+    pub interval_ns: f64,
+    /// When the first record is due, as a part of the interval. It keeps producers from sending in step.
+    pub phase: f64,
     pub records: u64,
     pub partitions: u32,
+    /// So many consecutive records go to the same partition.
+    pub sticky_records: u64,
 }
 
-/// Every record has a key of its own.
-pub fn key(record: u64) -> [u8; 8] {
-    record.to_be_bytes()
+/// When the record with this key was due.
+pub fn due_of(key: &[u8]) -> Option<Duration> {
+    Some(Duration::from_nanos(u64::from_be_bytes(key.try_into().ok()?)))
 }
 
 impl RecordSchedule {
+    fn due_ns(&self, record: u64) -> u64 {
+        ((record as f64 + self.phase) * self.interval_ns) as u64
+    }
+
     pub fn due(&self, record: u64) -> Duration {
-        Duration::from_nanos((u128::from(record) * 1_000_000_000 / u128::from(self.records_per_second)) as u64)
+        Duration::from_nanos(self.due_ns(record))
+    }
+
+    pub fn key(&self, record: u64) -> [u8; 8] {
+        self.due_ns(record).to_be_bytes()
     }
 
     /// As Kafka's default partitioner.
     pub fn partition(&self, record: u64) -> usize {
-        (murmur2(&key(record)) & i32::MAX) as usize % self.partitions as usize
+        ((murmur2(&self.key(record - record % self.sticky_records)) & i32::MAX) as u32 % self.partitions) as usize
     }
 }
 
@@ -55,6 +66,7 @@ impl PartitionQueues {
     }
 
     /// Takes the partition's next record; `None` if the schedule has no more for it.
+    #[cfg(test)]
     pub fn pop(&mut self, partition: usize) -> Option<u64> {
         while self.queues[partition].is_empty() {
             self.next_due()?;

@@ -1,4 +1,4 @@
-//! Broker CPU in seconds per GB. Every figure is a result of the bench, and a test finds it in docs/PERFORMANCE.md.
+//! Broker CPU in seconds per GB. Every figure is a result of the bench, and a test finds it in docs/operate/SIZING.md.
 
 use super::arguments::{ProducerCodec, SizeArguments};
 
@@ -41,10 +41,10 @@ impl Measured {
 fn decompression(codec: ProducerCodec) -> f64 {
     match codec {
         ProducerCodec::None => 0.0,
-        ProducerCodec::Lz4 => (1.03 - 0.41) / 0.77,
-        ProducerCodec::Snappy => (1.44 - 0.42) / 0.75,
-        ProducerCodec::Zstd => (1.84 - 0.30) / 0.42,
-        ProducerCodec::Gzip => (3.76 - 0.28) / 0.43,
+        ProducerCodec::Lz4 => 0.81,
+        ProducerCodec::Snappy => 1.36,
+        ProducerCodec::Zstd => 3.67,
+        ProducerCodec::Gzip => 8.09,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The calculation. Sizes are bytes, rates are per second, and counts are whole numbers kept as `f64`.
 
 use super::arguments::SizeArguments;
+use super::capacity::{self, Capacity};
 use super::cpu;
 
 /// The share of disk throughput, network and CPU to plan with. The rest is for catching up and for low latency.
@@ -54,7 +55,7 @@ pub struct Demand {
 }
 
 impl Demand {
-    fn new(input: &SizeArguments) -> Self {
+    fn new(input: &SizeArguments, capacities: &[Capacity]) -> Self {
         let (replicas, groups) = (f64::from(input.replicas), f64::from(input.consumer_groups));
         let framed = input.record_bytes + RECORD_FRAMING_BYTES;
         let records_per_batch = ((input.batch_bytes - BATCH_HEADER_BYTES) / framed).max(1.0);
@@ -65,7 +66,10 @@ impl Demand {
         let stored_record_bytes = batch_bytes / records_per_batch;
         let average_rate = input.records_per_second * stored_record_bytes;
         let peak_rate = average_rate * input.peak;
-        let cpu_costs = cpu::costs(input, batch_bytes);
+        let mut cpu_costs = cpu::costs(input, batch_bytes);
+        let at_capacity = capacity::cores(input, capacities) / peak_rate * 1e9;
+        let shortfall = at_capacity - cpu_costs.iter().map(|(_, cost)| cost).sum::<f64>();
+        cpu_costs.extend((shortfall > 0.0).then_some(("to stay within the measured capacity", shortfall)));
         let busy_cores = peak_rate / 1e9 * cpu_costs.iter().map(|(_, cost)| cost).sum::<f64>();
         let consumers = (input.records_per_second * input.peak / input.consumer_rate).ceil();
         let partitions_for_consumers = if groups > 0.0 { consumers } else { 0.0 };
@@ -161,8 +165,8 @@ pub struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     /// The smallest cluster that meets every limit.
-    pub fn new(input: &'a SizeArguments) -> Result<Self, String> {
-        let demand = Demand::new(input);
+    pub fn new(input: &'a SizeArguments, capacities: &[Capacity]) -> Result<Self, String> {
+        let demand = Demand::new(input, capacities);
         if demand.batch_bytes > f64::from(i32::MAX) {
             return Err("A batch must be smaller than 2 GiB. Lower --record-bytes or --batch-bytes.".to_owned());
         }

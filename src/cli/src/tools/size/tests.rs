@@ -27,18 +27,33 @@ fn each_resource_can_set_the_number_of_brokers() {
         ("--record-bytes 10 --consumer-rate 0.0625", "partition replicas", 5.0),
     ] {
         let input = input(line);
-        let plan = Plan::new(&input).unwrap();
+        let plan = Plan::new(&input, &[]).unwrap();
         assert_eq!((plan.limited_by, plan.brokers), (resource, brokers), "{}", report::text(&plan));
     }
 }
 
 #[test]
 fn the_peak_sets_partitions_and_page_cache() {
-    let report = run(&input("--peak 2 --consumer-rate 100 --lag 10s --tls --compression lz4 --output json")).unwrap();
+    let input = input("--peak 2 --consumer-rate 100 --lag 10s --tls --compression lz4");
+    let report = report::json(&Plan::new(&input, &[]).unwrap());
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     assert_eq!(report["partitions"], 21);
     assert_eq!(report["per_broker"]["cores"], 2);
     assert_eq!(report["per_broker"]["memory_bytes"], 2_900_000_000_u64);
+}
+
+#[test]
+fn no_core_is_planned_beyond_the_measured_capacity() {
+    let cores = |line: &str, capacities: &[_]| Plan::new(&input(line), capacities).unwrap().demand.busy_cores;
+    for (line, expected) in [
+        ("--replicas 1 --record-bytes 1000", 1.0),
+        ("--replicas 1 --record-bytes 10", 0.25),
+        ("--replicas 1 --record-bytes 5000 --peak 2", 10.0),
+        ("--replicas 3 --record-bytes 1000 --consumers 3", 4.0),
+    ] {
+        assert!((cores(line, &[(1000.0, 1000.0), (100.0, 4000.0)]) - expected).abs() < 1e-9, "{line}");
+    }
+    assert_eq!(cores("", &[(1000.0, 1e9)]), cores("", &[]));
 }
 
 #[test]
@@ -63,7 +78,8 @@ fn each_further_batch_of_a_request_is_charged_for_every_append_and_fetch() {
 
 #[test]
 fn partitions_per_request_are_shown_only_if_there_are_several() {
-    let report = |line: &str| run(&input(&format!("--record-bytes 100 --batch-bytes 200 {line}"))).unwrap();
+    let input = |line: &str| input(&format!("--record-bytes 100 --batch-bytes 200 {line}"));
+    let report = |line: &str| report::text(&Plan::new(&input(line), &[]).unwrap());
     let (one, many) = (report(""), report("--partitions-per-request 60"));
     assert!(many.contains(", 60 per request") && many.contains(" batches) s/GB"), "{many}");
     assert!(!one.contains("per request") && !one.contains(" batches) s/GB"), "{one}");
@@ -73,7 +89,7 @@ fn partitions_per_request_are_shown_only_if_there_are_several() {
 #[test]
 fn batches_that_share_a_request_keep_their_average_size() {
     let input = input("--record-bytes 1000 --batch-bytes 1600 --partitions-per-request 63");
-    assert!((Plan::new(&input).unwrap().demand.batch_bytes - 1600.0).abs() < 1e-6);
+    assert!((Plan::new(&input, &[]).unwrap().demand.batch_bytes - 1600.0).abs() < 1e-6);
 }
 
 #[test]
@@ -102,7 +118,7 @@ fn a_random_workload_fits_the_planned_machines() {
         input.retention_seconds = 10_f64.powf(random.random_range(0.0..5.5));
         (input.replicas, input.consumer_groups) = (random.random_range(1..5), random.random_range(0..20));
         input.partitions_per_request = 10_f64.powf(random.random_range(0.0..3.0));
-        let plan = Plan::new(&input).unwrap();
+        let plan = Plan::new(&input, &[]).unwrap();
         let text = report::text(&plan);
         let (replicas, disks) = (f64::from(input.replicas), plan.brokers * plan.disks);
         let retained = input.records_per_second * input.record_bytes * input.retention_seconds * replicas;
@@ -115,11 +131,11 @@ fn a_random_workload_fits_the_planned_machines() {
 #[test]
 fn with_tiers_the_disks_hold_the_local_retention_and_the_object_store_one_copy_of_all() {
     let (tiered, short) = (input("--retention 7d --local-retention 1h"), input(""));
-    let (tiered, short) = (Plan::new(&tiered).unwrap(), Plan::new(&short).unwrap());
+    let (tiered, short) = (Plan::new(&tiered, &[]).unwrap(), Plan::new(&short, &[]).unwrap());
     assert_eq!((tiered.brokers, tiered.demand.storage), (3.0, short.demand.storage));
     assert_eq!(tiered.demand.remote_storage, 100e6 * 7.0 * 86_400.0);
     assert_eq!((tiered.demand.network_out - short.demand.network_out).round(), 105e6);
     assert!(report::text(&tiered).contains("60.5 TB, written at 100 MB/s"));
     assert!(!report::text(&short).contains("object store"));
-    assert!(Plan::new(&input("--local-retention 2h")).is_err());
+    assert!(Plan::new(&input("--local-retention 2h"), &[]).is_err());
 }
