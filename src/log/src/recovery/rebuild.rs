@@ -135,7 +135,15 @@ pub(crate) fn check_segment(
     let created = TimestampMs(fs::mtime_ms(&FileKind::Log.path(dir, base))?).min(now);
     let mut segment = Segment::new(base, created);
     let (mut why, mut markers, mut has_transactions) = (None, false, false);
+    let mut refuted = Epochs::default();
     while let Some(scanned) = scanner.next()? {
+        if let Ok(batch) = &scanned
+            && let Some(epoch) = order.refutes_checkpoint(batch, &file, size)?
+        {
+            tracing::warn!(dir = %dir.display(), "leader-epoch-checkpoint is wrong at offset {}; correcting it", batch.meta.base);
+            refuted = order.epochs.clone();
+            order.epochs.note(epoch, batch.meta.base);
+        }
         let judged = scanned.and_then(|batch| {
             order.judge(batch.meta.base, batch.meta.last, batch.header.as_ref(), batch.position).map(|()| batch)
         });
@@ -163,6 +171,10 @@ pub(crate) fn check_segment(
     };
     if let Some((position, _)) = culprit {
         segment = walk(&file, Segment::new(base, created), position, config.index_interval_bytes)?;
+    }
+    // Later segments may not be read, so their entries return.
+    for later in refuted.entries().iter().filter(|it| it.start >= order.next && Some(it.epoch) > order.latest) {
+        order.epochs.note(later.epoch, later.start);
     }
     segment.finish_time_index();
     if markers {
@@ -243,17 +255,39 @@ impl Order<'_> {
         Ok(())
     }
 
+    fn contradicts_checkpoint(&self, base: Offset, epoch: LeaderEpoch) -> bool {
+        // The file forgets the epochs before the log start offset, and a crash can take that offset back.
+        let is_forgotten = self.epochs.entries().first().is_some_and(|first| epoch < first.epoch);
+        !is_forgotten && self.epochs.epoch_at(base).is_some_and(|at| at != epoch)
+    }
+
+    /// The batch's epoch, if the next batch contradicts the checkpoint too. No checksum covers either side, so two batches
+    /// outweigh the file.
+    fn refutes_checkpoint(&self, batch: &Scanned<'_>, file: &File, size: u64) -> io::Result<Option<LeaderEpoch>> {
+        let contradicting = |batch: &Scanned<'_>| {
+            let epoch = batch.header.as_ref()?.leader_epoch();
+            self.contradicts_checkpoint(batch.meta.base, epoch).then_some(epoch)
+        };
+        let expected =
+            self.latest.unwrap_or(LeaderEpoch(0))..=self.epochs.latest().map_or(LeaderEpoch::UNKNOWN, |it| it.epoch);
+        let Some(epoch) = contradicting(batch).filter(|it| expected.contains(it) && batch.meta.base >= self.next)
+        else {
+            return Ok(None);
+        };
+        let mut rest = Scanner::new(file.clone(), batch.position + u64::from(batch.size), size, true);
+        let next = rest.next()?.and_then(Result::ok).filter(|next| next.meta.base > batch.meta.last);
+        Ok(next.as_ref().and_then(contradicting).filter(|next| *next == epoch))
+    }
+
     fn judge_epoch(&mut self, base: Offset, epoch: LeaderEpoch, position: u64) -> Result<(), Unsound> {
         if epoch.0 < 0 || self.latest.is_some_and(|latest| epoch < latest) {
             return Err(EPOCH_FELL);
         }
         let known = self.epochs.latest().map(|e| e.epoch);
-        // The file forgets the epochs before the log start offset, and a crash can take that offset back.
-        let is_forgotten = self.epochs.entries().first().is_some_and(|first| epoch < first.epoch);
         if known.is_none_or(|known| epoch > known) {
             self.epochs.note(epoch, base);
             self.raised_at = Some((position, base));
-        } else if !is_forgotten && self.epochs.epoch_at(base).is_some_and(|at| at != epoch) {
+        } else if self.contradicts_checkpoint(base, epoch) {
             return Err(Unsound::OutOfOrder("the batch's leader epoch does not match leader-epoch-checkpoint"));
         }
         self.latest = Some(epoch);

@@ -114,6 +114,17 @@ fn a_log_whose_records_are_all_deleted_still_reports_its_last_epoch() {
 }
 
 #[test]
+fn recovery_corrects_an_epoch_file_that_the_batches_contradict() {
+    for wrong in ["0 0\n1 20\n2 60", "0 0\n1 45\n2 60", "0 0\n1 30\n2 70", "0 0\n1 30\n3 60"] {
+        let dir = tempfile::tempdir().unwrap();
+        let (log, config) = filled(dir.path());
+        std::fs::write(log.dir().join("leader-epoch-checkpoint"), format!("0\n3\n{wrong}\n")).unwrap();
+        let recovered = open(dir.path(), &config, UNCLEAN);
+        assert_eq!((recovered.end_offset(), recovered.epochs()), (log.end_offset(), log.epochs()), "{wrong}");
+    }
+}
+
+#[test]
 fn truncation_and_recovery_leave_hard_linked_segments_unchanged() {
     for by_recovery in [false, true] {
         let dir = tempfile::tempdir().unwrap();
