@@ -4,7 +4,7 @@
 //! agrees with the replica on that offset's epoch. After an unclean election a segment may agree only up to some offset.
 
 use crate::{PartitionSegments, Segment};
-use corelog_base::{Offset, TimestampMs};
+use corelog_base::{Offset, TimestampMs, Uuid};
 use corelog_log::format::epochs::{EpochStart, Epochs};
 
 /// A partition's finished segments, as one replica sees them.
@@ -36,6 +36,15 @@ impl<'a> Lineage<'a> {
             }
         };
         self.span(segment?, offset)
+    }
+
+    /// `span`, or if its segment is among the `failed` ones, another with the same first record. Of failed segments it
+    /// takes the first in that list.
+    pub fn avoiding(self, span: Span<'a>, failed: &[Uuid]) -> Span<'a> {
+        let epoch = span.segment.epoch_at(span.from);
+        let copies = self.segments.covering(span.from).filter(|it| it.epoch_at(span.from) == epoch);
+        let spans = [span].into_iter().chain(copies.filter_map(|it| self.span(it, span.from)));
+        spans.min_by_key(|it| failed.iter().position(|id| *id == it.segment.id)).unwrap_or(span)
     }
 
     /// The part of `segment` from `from` on that is in the lineage, unless that is empty.

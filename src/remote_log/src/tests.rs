@@ -282,3 +282,14 @@ fn the_memory_of_a_partition_follows_its_segments() {
     }
     assert!(room(&index) <= 51, "{}", room(&index));
 }
+
+#[test]
+fn an_unreadable_segment_is_replaced_only_by_one_of_the_same_history() {
+    let (index, epochs) = (index_of(&[(&[(1, 0)], 20), (&[(0, 0)], 30), (&[(1, 5)], 15)]), history(&[(1, 0)]));
+    let lineage = lineage(&index, &epochs);
+    for (failed, expected) in [(&[][..], 2), (&[2], 0), (&[2, 0], 2), (&[0, 2], 0)] {
+        let span =
+            lineage.avoiding(lineage.find(Offset(7)).unwrap(), &Vec::from_iter(failed.iter().copied().map(id_of)));
+        assert_eq!((span.segment.id, span.from), (id_of(expected), Offset(7)));
+    }
+}

@@ -66,9 +66,10 @@ pub(super) async fn read(
     Ok(content)
 }
 
-/// Whether segments were completed after those with the ids `known`.
-pub(super) async fn has_grown(storage: &RemoteStorage, known: &BTreeSet<Uuid>) -> Result<bool, StorageError> {
-    Ok(list_segments(storage).await?.iter().any(|it| it.is_complete && !known.contains(&it.segment.id)))
+/// Whether the complete segments are no longer those with the ids `known`.
+pub(super) async fn has_changed(storage: &RemoteStorage, known: &BTreeSet<Uuid>) -> Result<bool, StorageError> {
+    let complete = list_segments(storage).await?.into_iter().filter(|it| it.is_complete);
+    Ok(BTreeSet::from_iter(complete.map(|it| it.segment.id)) != *known)
 }
 
 async fn list_segments(storage: &RemoteStorage) -> Result<Vec<ListedSegment>, StorageError> {

@@ -86,8 +86,8 @@ pub async fn restore(
         let source = plan.source.as_ref().map(|(id, _)| &**id);
         let node = Restored { config, storage: Ok(storage.clone()), source, may_be_behind: false };
         let owner = node.settle(ownership, progress).await?;
-        // The former owner has gone on uploading while the bucket was read.
-        if !ownership.read_only && bucket::has_grown(&storage, &segment_ids).await.unwrap_or(true) {
+        // The former owner has gone on uploading or deleting while the bucket was read.
+        if !ownership.read_only && bucket::has_changed(&storage, &segment_ids).await.unwrap_or(true) {
             mark_as_behind(config)?;
         }
         format!("{} {owner}", report::next_steps(config, url, &cluster_id)).trim_end().to_owned()

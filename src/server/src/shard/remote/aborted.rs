@@ -99,7 +99,7 @@ async fn decode_index<R: Send + 'static>(
     let bytes = loop {
         match logs.storage.read_index(segment.clone(), index).await {
             Err(error) if error.kind == ErrorKind::Busy => runtime::sleep(BUSY_PAUSE).await,
-            read => break read?,
+            read => break read.inspect_err(|error| logs.unreadable.note(segment.id, error))?,
         }
     };
     if bytes.len() <= DECODED_ON_CORE_BYTES_MAX {
@@ -119,7 +119,7 @@ fn locate(
         if from >= log.local_start_offset() {
             return Ok(Markers::Local(log.aborted_after(from, upto)));
         }
-        let span = lineage.find(from).ok_or(ReadFailure::NoSegment(from))?;
+        let span = logs.unreadable.avoid(lineage, lineage.find(from).ok_or(ReadFailure::NoSegment(from))?);
         Ok(Markers::Remote {
             segment: lineage.segments.locate(span.segment),
             end: span.end,

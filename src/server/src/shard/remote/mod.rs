@@ -19,6 +19,7 @@ mod rebuild;
 mod resume;
 mod scan;
 mod status;
+mod unreadable;
 mod verify;
 
 pub(super) use follower::{PrefixRequest, find_prefix};
@@ -52,6 +53,7 @@ pub struct RemoteLogs {
     pub ownership: ownership::Ownership,
     index: RwLock<RemoteIndex>,
     status: status::Status,
+    unreadable: unreadable::UnreadableSegments,
     copy_quota: quota::Quota,
     fetch_quota: quota::Quota,
     /// Of remote records that are being read or sent.
@@ -99,9 +101,9 @@ pub async fn open_store(shard: &Shard) -> Result<(), ConfigError> {
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let storage = RemoteStorage::start(config).await?;
     tracing::info!("tiered storage is at {}", storage.location());
-    let (index, status, copy_quota, fetch_quota, read_bytes) = Default::default();
+    let (index, status, unreadable, copy_quota, fetch_quota, read_bytes) = Default::default();
     let ownership = ownership::Ownership::load(online_dirs(shard)).await;
-    let logs = RemoteLogs { storage, ownership, index, status, copy_quota, fetch_quota, read_bytes };
+    let logs = RemoteLogs { storage, ownership, index, status, unreadable, copy_quota, fetch_quota, read_bytes };
     shard.shared.remote_logs.get_or_init(|| Arc::new(logs));
     Ok(())
 }

@@ -70,10 +70,12 @@ async fn first_since(
     loop {
         let next = with_lineage(shard, logs, id, |log, lineage| {
             let span = lineage.first_since(wanted, from.max(log.start_offset()), log.local_start_offset())?;
+            let span = logs.unreadable.avoid(lineage, span);
             Some((lineage.segments.locate(span.segment), span.from, span.end))
         })?;
         let Some((segment, first, end)) = next else { return Ok(None) };
-        match logs.storage.find_timestamp(segment, wanted, first).await {
+        let found = logs.storage.find_timestamp(segment.clone(), wanted, first).await;
+        match found.inspect_err(|error| logs.unreadable.note(segment.id, error)) {
             Err(error) if error.kind == ErrorKind::Busy => runtime::sleep(BUSY_PAUSE).await,
             found => match found?.filter(|found| found.offset < end) {
                 Some(found) => return Ok(Some(TimestampOffset { timestamp: found.timestamp, offset: found.offset })),

@@ -211,13 +211,13 @@ impl Read {
         let mut offset = self.key.offset;
         loop {
             let Some(request) = self.request(offset)? else { return Ok(Outcome::SkipTo(offset)) };
-            let end = request.end_offset;
+            let (segment, end) = (request.segment.id, request.end_offset);
             let batches = match self.logs.storage.read_batches(request).await {
                 Err(error) if error.kind == ErrorKind::Busy => {
                     runtime::sleep(BUSY_PAUSE).await;
                     continue;
                 }
-                read => read?,
+                read => read.inspect_err(|error| self.logs.unreadable.note(segment, error))?,
             };
             if batches.records.is_empty() {
                 offset = end;
@@ -242,7 +242,7 @@ impl Read {
                 return Ok(None);
             }
             let mut chain = lineage.chain(offset).take_while(|span| log.is_remote(span.from));
-            let first = chain.next().ok_or(ReadFailure::NoSegment(offset))?;
+            let first = self.logs.unreadable.avoid(lineage, chain.next().ok_or(ReadFailure::NoSegment(offset))?);
             Ok(Some(ReadRequest {
                 segment: lineage.segments.locate(first.segment),
                 offset,
