@@ -163,7 +163,7 @@ def take_and_accept(broker, group, topic_id):
     with Connection(broker.address, timeout=60) as connection:
 
         def acquire():
-            response = connection.ask(78, 1, ShareSessionEpoch=next(epochs), MaxWaitMs=500, MaxRecords=99, BatchSize=99, Topics=topics(), **who)
+            response = connection.ask(78, 1, ShareSessionEpoch=next(epochs), MaxWaitMs=500, MinBytes=1, MaxRecords=99, BatchSize=99, Topics=topics(), **who)
             return [records for topic in response["Responses"] for records in topic["Partitions"][0]["AcquiredRecords"]]
 
         acquired = wait_for(acquire, "records are acquired", 60)

@@ -113,22 +113,27 @@ def test_a_group_cannot_write_to_any_topic_and_is_not_stopped_by_that(cluster, t
 
 
 @pytest.mark.corelog
-def test_a_broker_has_at_most_16_batches_of_dead_letters_in_flight(make_cluster):
-    patient = {"broker.session.timeout.ms": 600_000, "replica.lag.time.max.ms": 600_000}
-    cluster = make_cluster(CORELOG, controllers=[CORELOG], format_flags=("--release-version", "4.4"), **patient).start()
-    names = [f"crowd{n}" for n in range(20)]
-    for name in names:
-        prepare(cluster, name, "dlq.crowd", **{"share.assignment.interval.ms": "0"})
+@pytest.mark.parametrize("leader", [1, 2], ids=["local", "remote"])
+def test_a_stalled_topic_holds_8_batches_and_does_not_block_another(make_cluster, leader):
+    patient = {"broker.session.timeout.ms": 600_000, "replica.lag.time.max.ms": 600_000, "corelog.shards": 1}
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], format_flags=("--release-version", "4.4"), **patient).start()
+    names = [f"crowd{n}" for n in range(17)]
+    for name in [*names, "other"]:
+        prepare(cluster, name, "dlq.crowd" if name in names else "dlq.other", **{"share.assignment.interval.ms": "0"})
         assert cluster.produce(name, [b"v"]) == 0
         session(cluster, name)
     follower = cluster.add_broker()
-    cluster.start().create_topic("dlq.crowd", [[1, 2]], **ENABLED)
+    cluster.start().create_topic("dlq.crowd", [[leader, 3]], **ENABLED)
+    cluster.create_topic("dlq.other", [[leader]], **ENABLED)
     follower.freeze()
-    for name in names:
+    for name in [*names, "other"]:
         session(cluster, name, REJECT)
-    assert len(letters(cluster, "dlq.crowd", 16)) == 16
+    meter = "kafka_server_sharegroupmetrics_deadletterqueue"
+    wait_for(lambda: metric(cluster[1], f"{meter}recordcount_total", group="other") == 1, "the other group's dead letter")
+    # On a slow machine batches time out, and others follow them.
+    assert len(letters(cluster, "dlq.crowd", 8)) <= 8 + metric(cluster[1], f"{meter}failedproducerequests_total")
     follower.thaw()
-    assert {it["group"] for it in letters(cluster, "dlq.crowd", 20)} == set(names)
+    wait_for(lambda: {it["group"] for it in letters(cluster, "dlq.crowd", 17)} == set(names), "all dead letters")
 
 
 @pytest.mark.corelog

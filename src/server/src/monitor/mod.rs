@@ -14,7 +14,7 @@ pub use crate::shard::remote::{RemoteCounts, RemoteFacts, RemoteSizes, RemoteTop
 pub use crate::shard::repair::{FaultRecord, ReplicaFaults};
 pub use crate::shard::replication::{FetcherFacts, ReplicationStats};
 pub use crate::shard::security::authentication::AuthenticationEvent;
-pub use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, ShareRequests};
+pub use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, DeadLetterCounts, ShareRequests};
 pub use crate::shard::{
     ClientSoftware, ControllerFacts, Counted, DecisionFacts, Fetches, ListenerCounts, Produces, RequestKind,
     RequestTimes, ShareFacts,

@@ -6,7 +6,7 @@ use super::within;
 use crate::partition::{PartitionFacts, ReplicationFacts};
 use crate::shard::replication::{FetcherFacts, ReplicationStats};
 use crate::shard::security::authentication::AuthenticationCounts;
-use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, ShareRequests};
+use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, DeadLetterCounts, ShareRequests};
 use crate::shard::{ClientSoftware, Fetches, ListenerCounts, Produces, RequestKind, RequestTimes, Shard, ShardIndex};
 use crate::telemetry::ClientSeries;
 use corelog_base::Uuid;
@@ -66,8 +66,8 @@ pub struct ShareTraffic {
     /// Records, by [`ACKNOWLEDGE_TYPES`].
     pub acknowledged: [u64; ACKNOWLEDGE_TYPES.len()],
     pub locks_timed_out: u64,
-    /// Records whose dead letter was written.
-    pub dead_letters_written: u64,
+    /// By group. `None` has the groups that are not counted separately.
+    pub dead_letters: Vec<(Option<Arc<str>>, DeadLetterCounts)>,
     /// Records that were archived without their dead letter.
     pub dead_letters_dropped: u64,
 }
@@ -179,7 +179,7 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
             by_topic: counts.share.requests.by_topic(|id| image.topic_by_id(id).is_some()),
             acknowledged: counts.share.acknowledged.get(),
             locks_timed_out: counts.share.locks_timed_out.get(),
-            dead_letters_written: counts.share.dead_letters_written.get(),
+            dead_letters: counts.share.dead_letters.borrow().clone().into_iter().collect(),
             dead_letters_dropped: counts.share.dead_letters_dropped.get(),
         },
         fetch_sessions: shard.fetch_sessions.borrow().used_and_slots(),

@@ -26,7 +26,6 @@ use std::sync::Arc;
 
 /// ListTransactions requests with a pattern that run or wait at once. Each holds a list of all transactional ids.
 const PATTERN_LISTINGS_MAX: usize = 8;
-const DEAD_LETTER_BATCHES_MAX: usize = 16;
 
 /// What the servers of a node have in common.
 #[derive(Clone)]
@@ -107,7 +106,7 @@ impl Server {
             connection_limits: ConnectionLimits::new(Bounds::of(config.connection_limits.clone())),
             fetch_sessions: slots(config.network.fetch_session_cache_slots),
             fetch_session_locations: Default::default(),
-            dead_letter_batches: Slots::new(DEAD_LETTER_BATCHES_MAX),
+            dead_letter_batches: Default::default(),
             share_sessions: slots(config.share.sessions_max),
             pattern_listings: Slots::new(PATTERN_LISTINGS_MAX),
             pattern_isolation: Isolation::new(ServiceKind::Patterns, &service_health),

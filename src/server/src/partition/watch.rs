@@ -83,6 +83,13 @@ impl Watches {
         waiting.push((Rc::downgrade(watch), slot));
     }
 
+    /// As [`Self::add`], for a watch that may still be here because another list fired it.
+    pub fn add_once(&self, watch: &Rc<Watch>, slot: usize) {
+        if !self.waiting.borrow().iter().any(|(known, at)| known.as_ptr() == Rc::as_ptr(watch) && *at == slot) {
+            self.add(watch, slot);
+        }
+    }
+
     /// Something a fetch may wait for happened: tells and forgets all watches.
     #[inline]
     pub fn fire(&self) {
@@ -139,6 +146,13 @@ mod tests {
         a.add(&watch, 3);
         a.fire();
         assert_eq!(fired.get(), 2);
+    }
+
+    #[test]
+    fn a_watch_that_is_added_once_has_one_entry_for_each_slot() {
+        let (watches, watch) = (Watches::default(), Watch::new(|| ()));
+        [1, 2, 1].into_iter().for_each(|slot| watches.add_once(&watch, slot));
+        assert_eq!(watches.len(), 2);
     }
 
     #[test]

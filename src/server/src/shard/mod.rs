@@ -60,6 +60,7 @@ pub use services::{Endpoint, Identity, SharedServices};
 pub use share::ShareFacts;
 pub use slots::Slots;
 pub use stats::{ApiStats, Counted, Fetches, Produces, RequestKind, RequestTimes, ShardStats};
+pub use waits::{ChangedShards, FetchWait};
 
 use crate::partition::Partition;
 use crate::telemetry::{Telemetry, TelemetryConfig};

@@ -6,6 +6,7 @@ use super::maintenance::stray_logs::StrayLogs;
 use super::remote::RemoteLogs;
 use super::repair::ReplicaFaults;
 use super::security::connection_limits::ConnectionLimits;
+use super::share::DeadLetterSlots;
 use super::slots::Slots;
 use crate::shard::log_dir_moves::move_limits::MoveLimits;
 use corelog_base::pattern::re2::Re2Cache;
@@ -88,7 +89,7 @@ pub struct SharedServices {
     /// The cores that have those sessions.
     pub fetch_session_locations: SessionLocations,
     /// Slots for batches of dead letters, from the read of their originals to the end of their append.
-    pub dead_letter_batches: Arc<Slots>,
+    pub dead_letter_batches: DeadLetterSlots,
     /// Slots for share sessions (`group.share.max.share.sessions`).
     pub share_sessions: Arc<Slots>,
     /// Slots for ListTransactions requests with a pattern, which are matched off the cores.

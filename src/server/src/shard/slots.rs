@@ -4,6 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+/// How many batches of dead letters a node has in flight.
+pub const DEAD_LETTER_BATCHES_MAX: usize = 16;
+
 /// So many places for all cores together.
 pub struct Slots {
     max: usize,

@@ -113,7 +113,7 @@ async fn session(client: &mut Client, member: &Str, accepted: &mut Acknowledged)
             member_id: Some(member.clone()),
             share_session_epoch,
             max_wait_ms: 300,
-            min_bytes: 1,
+            min_bytes: pick(&[1, 1, 500]),
             max_records: pick(&[1, 100]),
             batch_size: 10,
             topics: vec![FetchTopic { topic_id, partitions }],

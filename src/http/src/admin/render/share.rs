@@ -4,13 +4,15 @@ use super::Snapshot;
 use super::mbean::MBeanType;
 use super::topics::{BROKER_TOPIC_METRICS, OTHERS, TOPICS_MAX};
 use crate::admin::text::Text;
-use corelog_server::monitor::{ACKNOWLEDGE_TYPES, Counted, ShareRequests};
+use corelog_server::monitor::{ACKNOWLEDGE_TYPES, Counted, DeadLetterCounts, ShareRequests};
 use std::collections::BTreeMap;
+
+const SHARE_GROUP_METRICS: MBeanType = MBeanType("kafka.server", "ShareGroupMetrics");
 
 /// All cores together.
 pub fn write(snapshot: &Snapshot, out: &mut Text) {
     requests(snapshot, out);
-    let acknowledged = MBeanType("kafka.server", "ShareGroupMetrics").meter("RecordAcknowledgementsPerSec");
+    let acknowledged = SHARE_GROUP_METRICS.meter("RecordAcknowledgementsPerSec");
     acknowledged.write(out, "Records acknowledged, by acknowledgement type.", |family| {
         for (at, kind) in ACKNOWLEDGE_TYPES.iter().enumerate() {
             let records = snapshot.cores.iter().filter_map(|core| core.share.acknowledged.get(at));
@@ -20,8 +22,23 @@ pub fn write(snapshot: &Snapshot, out: &mut Text) {
     let timed_out: u64 = snapshot.cores.iter().map(|core| core.share.locks_timed_out).sum();
     let timeouts = MBeanType("kafka.server", "SharePartitionMetrics").meter("AcquisitionLockTimeoutPerSec");
     timeouts.write_value(out, "Records whose acquisition lock timed out.", Some(timed_out));
-    let written: u64 = snapshot.cores.iter().map(|core| core.share.dead_letters_written).sum();
-    out.counter("corelog_share_dead_letters_written_total", "Records written to dead-letter topics.", written);
+    dead_letters(snapshot, out);
+}
+
+fn dead_letters(snapshot: &Snapshot, out: &mut Text) {
+    let mut groups: BTreeMap<&str, DeadLetterCounts> = BTreeMap::new();
+    for (group, counts) in snapshot.cores.iter().flat_map(|core| &core.share.dead_letters) {
+        let sum = groups.entry(group.as_deref().unwrap_or(OTHERS)).or_default();
+        *sum = sum.plus(*counts);
+    }
+    let mut meter = |name, help, value: fn(&DeadLetterCounts) -> u64| {
+        SHARE_GROUP_METRICS.meter(name).write(out, help, |family| {
+            groups.iter().for_each(|(group, counts)| family.sample(&[("group", group)], value(counts)));
+        });
+    };
+    meter("DeadLetterQueueRecordCount", "Records written to a group's dead-letter topic.", |it| it.records);
+    meter("DeadLetterQueueTotalProduceRequestsPerSec", "Attempts to write a batch of dead letters.", |it| it.produces);
+    meter("DeadLetterQueueFailedProduceRequestsPerSec", "Failed writes of dead letters.", |it| it.produces_failed);
     let dropped: u64 = snapshot.cores.iter().map(|core| core.share.dead_letters_dropped).sum();
     let help = "Records archived without a dead letter, because their group's dead-letter topic cannot be used.";
     out.counter("corelog_share_dead_letters_dropped_total", help, dropped);

@@ -79,7 +79,7 @@ fn core(number: usize, partitions: Vec<PartitionFacts>) -> CoreFacts {
             all: ShareRequests { fetches: 5, fetches_failed: 1, acknowledgements: 3, acknowledgements_failed: 2 },
             acknowledged: [0, 10, 4, 3, 1],
             locks_timed_out: 6,
-            dead_letters_written: 2,
+            dead_letters: vec![(Some("jobs".into()), Default::default())],
             dead_letters_dropped: 1,
             ..Default::default()
         },

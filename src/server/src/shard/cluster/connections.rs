@@ -4,6 +4,7 @@
 //! that others wait for.
 
 use super::Cluster;
+use crate::shard::slots::DEAD_LETTER_BATCHES_MAX;
 use crate::shard::{Shard, SharedServices};
 use corelog_base::BrokerId;
 use corelog_cluster::peer::{Cause, Connection, ConnectionOptions, Node, PeerError, Pool};
@@ -88,9 +89,11 @@ impl Cluster {
         }
         let image = shard.image();
         pools.retain(|(broker, _), _| image.broker(*broker).is_some());
+        // Batches for a stalled dead-letter topic must leave connections for other topics.
+        let for_dead_letters = if api == ApiKey::Produce { DEAD_LETTER_BATCHES_MAX } else { 0 };
         let pool = Rc::new(Pool::new(
             connection_options(&shard.shared, api.name(), &shard.shared.outbound.brokers),
-            POOLED_CONNECTIONS_MAX,
+            POOLED_CONNECTIONS_MAX + for_dead_letters,
         ));
         pools.insert((id, api), pool.clone());
         pool

@@ -6,9 +6,9 @@
 use super::dead_letter_batch::DeadLetterBatch;
 use super::persist::persist;
 use super::queue::Queue;
+use super::stats::DeadLetterCounts;
 use super::{Shard, fetch, share_settings};
 use crate::shard::leader_client::{LeaderClient, RequestError};
-use crate::shard::slots::Slot;
 use crate::shard::{Requester, create_topics_for};
 use bytes::Bytes;
 use corelog_base::{ErrorCode, Offset, TopicIdPartition};
@@ -25,7 +25,6 @@ const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
 const READ_BYTES: u32 = 1 << 20;
 const BACKOFF: Duration = Duration::from_millis(100);
-const SLOT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const BACKOFF_STEPS_MAX: u32 = 20;
 const ALL_OFFSETS: Offset = Offset(i64::MAX);
 
@@ -74,8 +73,8 @@ pub(super) fn write_due_dead_letters(shard: &Rc<Shard>, queue: &Rc<Queue>) {
 async fn archive_all(shard: Rc<Shard>, queue: Rc<Queue>) {
     let (mut failures, stats, group) = (0, &shard.stats.share, &*queue.key.group);
     while let Some(letters) = queue.with(|share| Vec::from_iter(share.dead_letters())).filter(|it| !it.is_empty()) {
-        let (end, counter) = match write_batch(&shard, &queue, &letters).await {
-            Ok(end) => (end, &stats.dead_letters_written),
+        let (end, is_written) = match write_batch(&shard, &queue, &letters).await {
+            Ok(end) => (end, true),
             Err(WriteError::Unavailable(error)) => {
                 failures += 1;
                 if failures % BACKOFF_STEPS_MAX == 0 {
@@ -88,12 +87,17 @@ async fn archive_all(shard: Rc<Shard>, queue: Rc<Queue>) {
                 let partition = shard.partition(&queue.id()).map(|it| it.name.to_string());
                 let (first, last) = (letters[0].first.0, letters[letters.len() - 1].last.0);
                 tracing::error!(group, partition, first, last, "archiving records without dead letters: {error}");
-                (ALL_OFFSETS, &stats.dead_letters_dropped)
+                (ALL_OFFSETS, false)
             }
         };
         failures = 0;
         let Some(write) = queue.with(|share| share.archive(&letters, end)) else { break };
-        counter.set(counter.get() + write.batches.iter().map(|it| it.last.0.abs_diff(it.first.0) + 1).sum::<u64>());
+        let records = write.batches.iter().map(|it| it.last.0.abs_diff(it.first.0) + 1).sum::<u64>();
+        if is_written {
+            stats.count_dead_letters(&queue.key.group, DeadLetterCounts { records, ..Default::default() });
+        } else {
+            stats.dead_letters_dropped.set(stats.dead_letters_dropped.get() + records);
+        }
         // If this fails, the start offset of a later write covers these records.
         drop(persist(&shard, &queue, write).await);
     }
@@ -108,7 +112,8 @@ async fn write_batch(shard: &Rc<Shard>, queue: &Queue, letters: &[DeadLetters]) 
     let settings = share_settings(shard, &queue.key.group);
     let name = settings.dead_letter_topic.as_deref().ok_or(WriteError::TurnedOff)?;
     let (destination, bytes_max) = find_destination(shard, name, queue.key.partition).await?;
-    let _slot = wait_for_slot(shard).await;
+    let _slot =
+        shard.share_queues.dead_letter_waiters.take(&shard.shared.dead_letter_batches, destination.topic_id).await;
     let leader = LeaderClient::of(shard, destination)?;
     let source = shard.partition(&queue.id()).ok_or(ErrorCode::NotLeaderOrFollower)?.name.clone();
     let (originals, end) = match settings.copies_dead_letters {
@@ -118,19 +123,11 @@ async fn write_batch(shard: &Rc<Shard>, queue: &Queue, letters: &[DeadLetters]) 
     let (group, now) = (queue.key.group.clone(), shard.now().wall);
     let batch = DeadLetterBatch { group, source, letters: letters.to_vec(), originals, end, bytes_max, now };
     let (batch, end) = runtime::blocking_for_requests(move || batch.build()).await;
-    leader.append(batch).await?;
+    let appended = leader.append(batch).await;
+    let counts = DeadLetterCounts { records: 0, produces: 1, produces_failed: appended.is_err().into() };
+    shard.stats.share.count_dead_letters(&queue.key.group, counts);
+    appended?;
     Ok(end)
-}
-
-/// Other cores free slots too, so the first waiting task of a core polls.
-async fn wait_for_slot(shard: &Shard) -> Slot {
-    let _turn = shard.share_queues.dead_letter_turn.lock().await;
-    loop {
-        match shard.shared.dead_letter_batches.take() {
-            Some(slot) => return slot,
-            None => runtime::sleep(SLOT_POLL_INTERVAL).await,
-        }
-    }
 }
 
 /// The partition of the dead-letter topic, and its `max.message.bytes`. No ACL applies, so the prefix and the topic's

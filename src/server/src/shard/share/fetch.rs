@@ -2,7 +2,7 @@
 //! (`DelayedShareFetch`, `ShareFetchUtils`).
 
 use super::batches::{Placed, aborted_batches, batches_in, batches_in_memory};
-use super::queue::Queue;
+use super::queue::{Queue, Turn};
 use super::session::SessionId;
 use super::{Shard, ShareError, share_settings};
 use crate::partition::{Fetched, Partition, ReadAsk, Reader, Watch};
@@ -133,20 +133,7 @@ async fn fetch_partition(
     watch: Option<&Rc<Watch>>,
     slot: usize,
 ) -> Result<ShareFetched, ShareError> {
-    let (queue, partition) = shard.share_queues.get_or_begin(shard, &Key::new(&ask.group, id))?;
-    queue.join(&ask.member, ask.session);
-    if let Some(watch) = watch {
-        queue.watches.add(watch, slot);
-        partition.watches.add(watch, slot);
-    }
-    if let Some(error) = queue.ended() {
-        shard.share_queues.end(&queue, error);
-        return Err(error.into());
-    }
-    let Some(_turn) = queue.take_turn() else {
-        if let Some(watch) = watch {
-            queue.turned_away.add(watch, slot);
-        }
+    let Some((queue, partition, _turn)) = take_turn(shard, ask, id, watch, slot)? else {
         return Ok(ShareFetched::default());
     };
     let mut before = None;
@@ -173,8 +160,33 @@ async fn fetch_partition(
     }
 }
 
+/// Joins the group's queue of a partition, and registers `watch`. `None` while another fetch reads for that queue.
+pub(super) fn take_turn(
+    shard: &Rc<Shard>,
+    ask: &ShareAsk,
+    id: TopicIdPartition,
+    watch: Option<&Rc<Watch>>,
+    slot: usize,
+) -> Result<Option<(Rc<Queue>, Rc<Partition>, Turn)>, ShareError> {
+    let (queue, partition) = shard.share_queues.get_or_begin(shard, &Key::new(&ask.group, id))?;
+    queue.join(&ask.member, ask.session);
+    if let Some(watch) = watch {
+        queue.watches.add_once(watch, slot);
+        partition.watches.add_once(watch, slot);
+    }
+    if let Some(error) = queue.ended() {
+        shard.share_queues.end(&queue, error);
+        return Err(error.into());
+    }
+    let turn = queue.take_turn();
+    if let (None, Some(watch)) = (&turn, watch) {
+        queue.turned_away.add_once(watch, slot);
+    }
+    Ok(turn.map(|turn| (queue, partition, turn)))
+}
+
 /// Where the log is to be read, unless nothing could be acquired.
-fn next_to_read(queue: &Queue, partition: &Partition, settings: &ShareGroupSettings) -> Option<Offset> {
+pub(super) fn next_to_read(queue: &Queue, partition: &Partition, settings: &ShareGroupSettings) -> Option<Offset> {
     let start = partition.start_offset();
     let from = queue.with(|share| {
         share.set_limits(limits(settings));

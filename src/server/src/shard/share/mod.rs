@@ -5,8 +5,10 @@
 //! persister fences it.
 
 mod acknowledge;
+mod available;
 mod batches;
 mod dead_letter_batch;
+mod dead_letter_slots;
 mod dead_letters;
 mod fetch;
 mod persist;
@@ -16,17 +18,19 @@ mod start;
 pub mod stats;
 
 pub use acknowledge::{Acknowledge, share_acknowledge};
+pub use available::{Measure, available_bytes};
+pub use dead_letter_slots::DeadLetterSlots;
 pub use fetch::{ShareAsk, ShareBudget, ShareFetched, share_fetch};
 
 use super::{Shard, ShardIndex, Slots};
 use crate::partition::Partition;
-use corelog_base::local::Lock;
 use corelog_base::state_budget::{self, Budget, Claim, StateKind};
 use corelog_base::{ErrorCode, LeaderEpoch, TopicIdPartition};
 use corelog_config::ShareGroupSettings;
 use corelog_coordinator::share::Key;
 use corelog_metadata::ResourceType;
 use corelog_metadata::features::{SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS};
+use dead_letter_slots::SlotWaiters;
 use persist::persist;
 use queue::Queue;
 use session::{SessionId, ShareSessions};
@@ -44,8 +48,7 @@ pub struct ShareQueues {
     queues: RefCell<HashMap<Key, Rc<Queue>>>,
     /// Share sessions of connections of this core.
     pub sessions: RefCell<ShareSessions>,
-    /// Held while a task waits for a slot for dead letters.
-    dead_letter_turn: Lock,
+    dead_letter_waiters: SlotWaiters,
 }
 
 impl ShareQueues {
@@ -53,7 +56,7 @@ impl ShareQueues {
     pub fn new(index: ShardIndex, sessions: Arc<Slots>, budget: Budget) -> Self {
         Self {
             queues: RefCell::default(),
-            dead_letter_turn: Lock::default(),
+            dead_letter_waiters: SlotWaiters::default(),
             sessions: RefCell::new(ShareSessions::new(index, sessions, budget)),
         }
     }

@@ -3,11 +3,15 @@
 use crate::shard::stats::{ByTopic, Counted};
 use corelog_base::{TopicIdPartition, Uuid};
 use corelog_coordinator::share_partition::AcknowledgementBatch;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The types of acknowledgements, by their number; 0 says that there is no such record.
 pub const ACKNOWLEDGE_TYPES: [&str; 5] = ["Gap", "Accept", "Release", "Reject", "Renew"];
+
+const COUNTED_GROUPS_MAX: usize = 1000;
+const COUNTED_GROUP_ID_BYTES_MAX: usize = 255;
 
 /// Counts of a core since the start of the process.
 #[derive(Debug, Default)]
@@ -18,8 +22,8 @@ pub struct ShareStats {
     pub acknowledged: Cell<[u64; ACKNOWLEDGE_TYPES.len()]>,
     /// Records that were held for too long.
     pub locks_timed_out: Cell<u64>,
-    /// Records whose dead letter was written.
-    pub dead_letters_written: Cell<u64>,
+    /// By group. `None` has the groups beyond the limits.
+    pub dead_letters: RefCell<BTreeMap<Option<Arc<str>>, DeadLetterCounts>>,
     /// Records that were archived without their dead letter.
     pub dead_letters_dropped: Cell<u64>,
 }
@@ -48,7 +52,37 @@ impl Counted for ShareRequests {
     }
 }
 
+/// Writes to a group's dead-letter topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DeadLetterCounts {
+    /// Records whose dead letter was written.
+    pub records: u64,
+    /// Attempts to append a batch.
+    pub produces: u64,
+    /// Those that failed.
+    pub produces_failed: u64,
+}
+
+impl Counted for DeadLetterCounts {
+    fn plus(self, other: Self) -> Self {
+        Self {
+            records: self.records + other.records,
+            produces: self.produces + other.produces,
+            produces_failed: self.produces_failed + other.produces_failed,
+        }
+    }
+}
+
 impl ShareStats {
+    /// Adds to the counts of `group`.
+    pub fn count_dead_letters(&self, group: &Arc<str>, counts: DeadLetterCounts) {
+        let (mut groups, own) = (self.dead_letters.borrow_mut(), Some(group.clone()));
+        let has_room = groups.len() < COUNTED_GROUPS_MAX && group.len() <= COUNTED_GROUP_ID_BYTES_MAX;
+        let key = if has_room || groups.contains_key(&own) { own } else { None };
+        let sum = groups.entry(key).or_default();
+        *sum = sum.plus(counts);
+    }
+
     /// A share fetch was answered: its partitions, and which of them with an error. Topics that do not `exist` get no
     /// counter: clients name what they like.
     pub fn fetched(&self, partitions: impl Iterator<Item = (TopicIdPartition, bool)>, exists: impl Fn(&Uuid) -> bool) {
@@ -115,6 +149,16 @@ fn by_topic(
 mod tests {
     use super::*;
     use corelog_base::Offset;
+
+    #[test]
+    fn dead_letters_of_groups_beyond_the_limits_are_counted_together() {
+        let stats = ShareStats::default();
+        for group in ["x".repeat(256)].into_iter().chain((0..1004).chain([0]).map(|n| n.to_string())) {
+            stats.count_dead_letters(&group.into(), DeadLetterCounts { records: 1, ..Default::default() });
+        }
+        let groups = stats.dead_letters.borrow();
+        assert_eq!((groups.len(), groups[&None].records, groups[&Some("0".into())].records), (1000, 6, 2));
+    }
 
     #[test]
     fn a_topic_counts_once_in_a_request_and_fails_with_any_partition() {

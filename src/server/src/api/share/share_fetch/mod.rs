@@ -1,5 +1,6 @@
 //! ShareFetch (key 78, v1-2): acknowledgements, then records nobody else holds (KIP-932, KIP-1206, KIP-1222).
 
+mod min_bytes;
 mod respond;
 mod rounds;
 
@@ -8,7 +9,7 @@ use crate::api::limits::ELEMENT_BYTES;
 use crate::api::reply::{Close, Reply};
 use crate::api::share::share_member::{self, Acknowledged, Member, batch, session_error};
 use crate::api::throttle::FetchAllowance;
-use crate::router::Item;
+use crate::router::{self, Item};
 use crate::shard::Fetches;
 use crate::shard::share::session::{FINAL_EPOCH, INITIAL_EPOCH, SessionError, SessionId, ShareSession};
 use crate::shard::share::{ShareAsk, ShareBudget, ShareFetched, share_settings};
@@ -198,7 +199,17 @@ async fn fetch(
     let failed = items.len() < partitions.len();
     let wait_ms = if failed { 0 } else { i64::from(request.max_wait_ms) };
     let deadline = ctx.now.mono.plus_ms(wait_ms);
-    for (slot, fetched) in rounds::run(&ctx.shard, &ask, items, budget, deadline).await {
+    let (shares, min_bytes) = (router::split(&ctx.shard, items), request.min_bytes.max(0).unsigned_abs());
+    // Any record satisfies the default, so that needs no measuring.
+    let found = if min_bytes == 1 || budget.records <= 0 {
+        rounds::run(&ctx.shard, &ask, &shares, budget, deadline).await
+    } else {
+        match min_bytes::wait(&ctx.shard, &ask, &shares, min_bytes, budget.bytes, deadline).await {
+            Ok(()) => rounds::run(&ctx.shard, &ask, &shares, budget, ctx.now.mono).await,
+            Err((slot, error)) => vec![(slot, ShareFetched::failed(error))],
+        }
+    };
+    for (slot, fetched) in found {
         if let Some(place) = answers.get_mut(slot) {
             *place = fetched;
         }

@@ -1,43 +1,38 @@
 //! The rounds of a share fetch: the owners are asked one after the other, each for what the ones before left of the
 //! limits; while nobody has anything the fetch waits for new records, or for old ones that come free.
 
-use crate::router::{self, Item, Share};
+use crate::router::Share;
 use crate::shard::share::{ShareAsk, ShareBudget, ShareFetched, share_fetch};
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::{ChangedShards, FetchWait, Shard, ShardIndex};
 use corelog_base::Instant;
 use corelog_base::local::oneshot;
 use corelog_ring::runtime;
 use futures_lite::future;
 use std::rc::Rc;
 
-/// What the partitions of `items` give under `budget`, by slot; at `deadline` nothing.
+/// What the partitions of `shares` give under `budget`, by slot; at `deadline` nothing.
 pub async fn run(
     shard: &Rc<Shard>,
     ask: &ShareAsk,
-    items: Vec<Item<()>>,
+    shares: &[Share<()>],
     budget: ShareBudget,
     deadline: Instant,
 ) -> Vec<(usize, ShareFetched)> {
-    let shares = router::split(shard, items);
     if shares.is_empty() || budget.records <= 0 {
         return Vec::new();
     }
     if shard.now().mono >= deadline {
-        return round(shard, ask, &shares, budget, None).await.answers;
+        return round(shard, ask, shares, budget, None).await.answers;
     }
     let (id, wait) = shard.waits.begin();
     let owners: Vec<ShardIndex> = shares.iter().map(|share| share.owner).collect();
     let _ended = EndWait { shard, id, owners: &owners };
     loop {
-        let Round { answers, is_whole } = round(shard, ask, &shares, budget, Some(id)).await;
+        let Round { answers, is_whole } = round(shard, ask, shares, budget, Some(id)).await;
         if !answers.is_empty() || !is_whole {
             return answers;
         }
-        let timeout = async {
-            runtime::sleep_until(deadline).await;
-            Default::default()
-        };
-        let changed = future::or(wait.changed(), timeout).await;
+        let changed = until_changed(&wait, deadline).await;
         // Changes may arrive without end; the time is over all the same.
         if changed.is_empty() || shard.now().mono >= deadline {
             return Vec::new();
@@ -45,11 +40,26 @@ pub async fn run(
     }
 }
 
+/// The cores on which partitions have changed; none at `deadline`.
+pub async fn until_changed(wait: &FetchWait, deadline: Instant) -> ChangedShards {
+    let timeout = async {
+        runtime::sleep_until(deadline).await;
+        ChangedShards::new()
+    };
+    future::or(wait.changed(), timeout).await
+}
+
+/// Whether one of these partitions has left its core since the fetch was split.
+pub async fn has_moved(shard: &Shard, share: &Share<()>) -> bool {
+    shard.placement.locations.until_settled(share.items.iter().map(|item| item.id)).await;
+    share.items.iter().any(|item| shard.placement.owner_of(&item.id) != share.owner)
+}
+
 /// Ends the wait also when the connection goes away in the middle of it.
-struct EndWait<'a> {
-    shard: &'a Rc<Shard>,
-    id: u64,
-    owners: &'a [ShardIndex],
+pub struct EndWait<'a> {
+    pub shard: &'a Rc<Shard>,
+    pub id: u64,
+    pub owners: &'a [ShardIndex],
 }
 
 impl Drop for EndWait<'_> {
@@ -79,8 +89,7 @@ async fn round(
             break;
         }
         // While the owners before were asked a partition may have moved.
-        shard.placement.locations.until_settled(share.items.iter().map(|item| item.id)).await;
-        if share.items.iter().any(|item| shard.placement.owner_of(&item.id) != share.owner) {
+        if has_moved(shard, share).await {
             return Round { answers, is_whole: false };
         }
         let items = share.items.iter().map(|item| (item.slot, item.id)).collect();
