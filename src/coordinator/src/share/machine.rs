@@ -206,7 +206,9 @@ impl ShareStates {
             return step.answer(Answer::Refused(ErrorCode::CoordinatorNotAvailable.into()));
         }
         // A request that was retried can arrive after consumption has begun, and must not undo it.
-        if let Some(state) = before.filter(|state| state.state_epoch == state_epoch && start_offset == -1) {
+        // An added partition starts at 0. A reset to 0 after consumption has a later epoch.
+        let is_retry = |state: &ShareState| start_offset == -1 || (start_offset == 0 && !state.batches.is_empty());
+        if let Some(state) = before.filter(|state| state.state_epoch == state_epoch && is_retry(state)) {
             let state = ShareState { snapshot_epoch: state.snapshot_epoch + 1, written: step.now, ..state.clone() };
             return self.write(key, Change::Snapshot(state), Some((step.token, Answer::Done)), step.fx);
         }

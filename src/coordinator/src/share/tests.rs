@@ -146,13 +146,15 @@ fn old_leaders_and_old_states_are_fenced() {
 
 #[test]
 fn a_repeated_initialization_keeps_what_was_acknowledged() {
-    let mut h = Harness::new();
-    h.done(Request::Initialize(key(0), 1, -1));
-    h.done(Request::Write(key(0), WriteAsk { state_epoch: 1, ..write(5, &[batch(7, 8, 2, 1)]) }));
-    assert_eq!(h.done(Request::Initialize(key(0), 1, -1)), Answer::Done);
-    assert_eq!(h.done(Request::Read(key(0), -1)), Answer::State(1, 5, vec![batch(7, 8, 2, 1)]));
-    h.done(Request::Initialize(key(0), 2, -1));
-    assert_eq!(h.done(Request::Read(key(0), -1)), Answer::State(2, -1, Vec::new()));
+    for start in [-1, 0] {
+        let mut h = Harness::new();
+        h.done(Request::Initialize(key(0), 1, start));
+        h.done(Request::Write(key(0), WriteAsk { state_epoch: 1, ..write(5, &[batch(7, 8, 2, 1)]) }));
+        assert_eq!(h.done(Request::Initialize(key(0), 1, start)), Answer::Done);
+        assert_eq!(h.done(Request::Read(key(0), -1)), Answer::State(1, 5, vec![batch(7, 8, 2, 1)]));
+        h.done(Request::Initialize(key(0), 2, start));
+        assert_eq!(h.done(Request::Read(key(0), -1)), Answer::State(2, start, Vec::new()));
+    }
 }
 
 #[test]

@@ -47,7 +47,13 @@ impl Groups {
                 continue;
             }
             share.asked_at.insert(topic.id, beat.now.mono);
-            partitions.extend(missing.iter().map(|partition| (topic.id, *partition, -1)));
+            // A partition that is added to a topic in use starts at 0, or `latest` would skip its first records.
+            let start = |partition| {
+                let is_added = progress.initialized.contains_key(&topic.id)
+                    || progress.initializing.get(&topic.id).is_some_and(|named| !named.partitions.contains(partition));
+                if is_added { 0 } else { -1 }
+            };
+            partitions.extend(missing.iter().map(|partition| (topic.id, *partition, start(partition))));
             add(&mut progress.initializing, topic.id, &topic.name, missing);
             progress.deleting.remove(&topic.id);
         }

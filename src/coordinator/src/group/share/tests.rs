@@ -375,3 +375,15 @@ fn share_groups_stay_within_the_budget_and_the_limits() {
     assert_eq!(error_of(&mut h, beat("a", epoch, None)), ErrorCode::None);
     assert_eq!(h.groups.shares["g"].tail.partitions(), 500, "the new partitions wait for memory");
 }
+
+#[test]
+fn an_added_partition_starts_at_0_and_a_new_topic_where_the_group_says() {
+    let mut h = Harness::new(1);
+    let starts = |h: &mut Harness| h.beat(beat("a", 0, Some(&["t"]))).1.expect("partitions to initialize").partitions;
+    assert_eq!(starts(&mut h), [(TOPIC, 0, -1)]);
+    h.later(31_000);
+    assert_eq!(starts(&mut h), [(TOPIC, 0, -1)], "a retry");
+    h.answer(Request::ShareInitialized("g".into(), vec![(TOPIC, 0)], true));
+    h.groups.on_metadata(&image(2), &MetadataDelta::default());
+    assert_eq!(starts(&mut h), [(TOPIC, 1, 0)]);
+}

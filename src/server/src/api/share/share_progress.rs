@@ -29,8 +29,15 @@ pub fn initialize(
         let outcomes = ask_each(&ctx, asks.collect()).await;
         let error = outcomes.iter().find_map(|outcome| outcome.as_ref().err()).copied();
         let (mut begun, mut failed) = (Vec::new(), Vec::new());
-        for ((topic, partition, _), outcome) in partitions.iter().zip(&outcomes) {
-            if outcome.is_ok() { begun.push((*topic, *partition)) } else { failed.push((*topic, *partition)) }
+        let results = || partitions.iter().zip(&outcomes);
+        let incomplete: BTreeSet<_> = results().filter(|(_, outcome)| outcome.is_err()).map(|(it, _)| it.0).collect();
+        for ((topic, partition, offset), outcome) in results() {
+            // A new topic fails as a whole. Its other partitions would count as added ones, which start at 0.
+            if outcome.is_ok() && !(*offset == -1 && incomplete.contains(topic)) {
+                begun.push((*topic, *partition))
+            } else {
+                failed.push((*topic, *partition))
+            }
         }
         let mut told = Ok(());
         for (partitions, done) in [(begun, true), (failed, false)] {

@@ -52,15 +52,16 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         return ctx.refuse(over);
     }
     let acknowledged = acknowledged(&request);
-    let plan = match plan(&ctx, &who, &request, !acknowledged.is_empty()) {
+    let mut planned = plan(&ctx, &who, &request, !acknowledged.is_empty());
+    if matches!(planned, Err(ErrorCode::ShareSessionLimitReached)) {
+        // The client asks again at once: it is held as long as it would have waited for records.
+        runtime::sleep_until(ctx.now.mono.plus_ms(i64::from(request.max_wait_ms))).await;
+        // A session may have ended meanwhile, such as the one of this client's previous connection.
+        planned = plan(&ctx, &who, &request, !acknowledged.is_empty());
+    }
+    let plan = match planned {
         Ok(plan) => plan,
-        Err(error) => {
-            if error == ErrorCode::ShareSessionLimitReached {
-                // The client asks again at once: it is held as long as it would have waited for records.
-                runtime::sleep_until(ctx.now.mono.plus_ms(i64::from(request.max_wait_ms))).await;
-            }
-            return respond::failed(&ctx, error);
-        }
+        Err(error) => return respond::failed(&ctx, error),
     };
     let ids: Vec<TopicIdPartition> = acknowledged.iter().map(|a| a.id).collect();
     let outcomes = share_member::acknowledge(&ctx, &who, acknowledged, request.is_renew_ack);

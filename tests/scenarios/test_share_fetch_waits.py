@@ -1,4 +1,4 @@
-"""How long a share fetch waits for its MinBytes."""
+"""How long a share fetch waits for its MinBytes, and for a session."""
 
 import itertools
 from collections.abc import Callable, Iterator
@@ -13,6 +13,7 @@ from harness.cluster_admin import wait_for
 from harness.wire import Connection
 
 GROUP, PARTITIONS, VALUE = 32, range(4), b"x" * 1000
+SHARE_SESSION_LIMIT_REACHED = 133
 #: A connection gives up sooner.
 FOR_EVER_MS = 600_000
 
@@ -76,3 +77,16 @@ def test_a_fetch_does_not_wait_for_bytes_that_are_there(member: Member) -> None:
     assert member.fetch(0) == set()
     member.produce(2, 2)
     assert member.fetch(2000) == {2}
+
+
+@pytest.mark.corelog
+def test_a_fetch_beyond_the_limit_of_sessions_gets_one_that_ends_while_it_waits(make_cluster: Callable[..., Any]) -> None:
+    cluster = make_cluster(CORELOG, controllers=[CORELOG], group_share_max_share_sessions=1, group_share_max_size=1).start()
+    cluster.create_topic("full", [[1] for _ in PARTITIONS])
+    holder = Member(cluster, "full", "AAAAAAAAQACAAAAAAAAAAA")
+    holder.fetch(1, 0)
+    other = dict(GroupId="full", MemberId="BAAAAAAAQACAAAAAAAAAAA", ShareSessionEpoch=0)
+    with ThreadPoolExecutor() as pool, holder.connection:
+        waiting = pool.submit(cluster.ask, 78, 1, **other, MaxWaitMs=4000)
+        assert cluster.ask(78, 1, **other, MaxWaitMs=100)["ErrorCode"] == SHARE_SESSION_LIMIT_REACHED
+    assert waiting.result()["ErrorCode"] == 0
