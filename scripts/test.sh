@@ -57,6 +57,7 @@ missing_packages() { # Debian packages of the commands that are missing
   has mvn || want+=(maven)
   has make || want+=(make)
   has g++ || want+=(g++)
+  [ -e /usr/include/zstd.h ] && [ -e /usr/include/zlib.h ] && [ -e /usr/include/openssl/ssl.h ] || want+=(libzstd-dev zlib1g-dev libssl-dev) # for librdkafka's own tests
   has curl || want+=(curl ca-certificates)
   has openssl || want+=(openssl)
   has chromium || want+=(chromium)

@@ -12,7 +12,7 @@ kafka-python)
   touch "$at/kafka_python-3.0.12/test/__init__.py" # else Python's own package of that name is found
   cp kafka_python_service.py "$at/kafka_python-3.0.12/test/service.py"
   mv "$at/kafka_python-3.0.12" "$tools/kafka-python"; rm -r "$at" ;;
-librdkafka | librdkafka-share) # its sources and tests come in this package. It needs Debian's libzstd-dev
+librdkafka | librdkafka-share) # its sources and tests come in this package. scripts/test.sh installs the libraries that it needs
   at=$tools/librdkafka-tests
   [ -x "$at/tests/test-runner" ] && continue
   rm -rf "$at" "$at.npm"; mkdir "$at.npm"

@@ -18,6 +18,8 @@ AT_ONCE = 3
 SETTINGS = "test.timeout.multiplier=4\n"
 #: Each subtest waits a heartbeat for its assignment.
 HEARTBEATS = {"group_share_heartbeat_interval_ms": 500, "group_share_min_heartbeat_interval_ms": 500}
+#: 0174 counts first deliveries. A new leader repeats those that were not acknowledged, so a busy machine must not get a broker fenced.
+NO_FENCING = {"broker.session.timeout.ms": 120_000}
 PROPERTIES = {**HEARTBEATS, "num_partitions": 4, "auto_create_topics_enable": "true", "group_share_min_record_lock_duration_ms": 1000}
 
 
@@ -28,7 +30,7 @@ def reports(
     module_clusters: Callable[..., Any],
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[Reports]:
-    nodes = _module_brokers(**PROPERTIES) if request.param == "one-node" else module_clusters(*[CORELOG] * 3, **PROPERTIES)
+    nodes = _module_brokers(**PROPERTIES) if request.param == "one-node" else module_clusters(*[CORELOG] * 3, **PROPERTIES, **NO_FENCING)
     nodes.start()
     names = [name for name in NAMES if request.param != "one-node" or name not in NEED_TWO_LEADERS]
     with ThreadPoolExecutor(AT_ONCE) as pool:

@@ -12,7 +12,7 @@ export OUT CORELOG_BIN
 
 # Prints the lines of the list whose tests come from the jars of that release.
 tests_of() {
-  local older='^(clients|streams)\.'
+  local older='^(clients\.|streams\.|server.quota.CustomQuota)'
   if [ "$1" = 4.3.1 ]; then grep -E "$older" "$list"; else grep -vE "$older|^$" "$list"; fi
 }
 
@@ -33,6 +33,7 @@ run() {
   local jars="$tools/$1/*" classes=$OUT/classes/$1 needs_new_jvm=3 code=3 host agent=("$tools/$1"/mockito-core-*.jar)
   local java=(java -Xmx1500m -Xmn200m -Xss4m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=160m
     "-Djava.io.tmpdir=$OUT/tmp" "-Dlog4j2.configurationFile=$here/../../log4j2.xml" -Dlevel=ERROR
+    "-Djava.security.krb5.conf=$KRB5_CONFIG" --add-opens=java.security.jgss/sun.security.krb5=ALL-UNNAMED
     -Dkeystore.pkcs12.{keyPbe,certPbe,mac}IterationCount=100)
   while [ $code -eq $needs_new_jvm ]; do
     rm -rf "$OUT"/tmp/*
@@ -59,6 +60,10 @@ fi
 
 ip link set lo up
 mount -t tmpfs -o size=4g none "$OUT/tmp"
+mount -t tmpfs none /var/lib/krb5kdc
+export KRB5_CONFIG=$here/krb5.conf KRB5_KDC_PROFILE=$here/krb5.conf
+/usr/sbin/kdb5_util create -s -P dummy >/dev/null
+/usr/sbin/krb5kdc
 cd "$OUT/tmp"
 code=0
 for release in "${releases[@]}"; do

@@ -154,9 +154,11 @@ public class Node {
             p.putIfAbsent("share.coordinator.state.topic.num.partitions", "1");
         }
         String builder = p.getProperty("principal.builder.class", "");
-        if (builder.contains("AbstractAuthorizerIntegrationTest")) {
+        if (builder.contains("AbstractAuthorizerIntegrationTest")
+                || Runner.name.matches(
+                        ".*PlaintextEndToEndAuthorizationTest#(?!testListenerName).*")) {
             // It names users by listener. Log CLIENT's connections in instead.
-            p.remove("principal.builder.class");
+            p.keySet().removeIf(key -> key.toString().endsWith("principal.builder.class"));
             p.put("super.users", "User:ANONYMOUS");
             if (broker) {
                 if (login == null) login = new LoginProxy(port("CLIENT"), freePort());
@@ -173,16 +175,8 @@ public class Node {
                         "listener.name.client.plain.sasl.jaas.config",
                         "org.apache.kafka.common.security.plain.PlainLoginModule required user_client=\"dummy\";");
             }
-        } else if (builder.endsWith("ReturningAuthorized")) { // together they allow everything
-            p.remove("principal.builder.class");
-            p.remove("authorizer.class.name");
         }
-        for (String key : p.stringPropertyNames())
-            if (key.matches(".*(class|class.name|reporters|assignors)")
-                    && p.getProperty(key)
-                            .matches(
-                                    ".*(Test|Mock|NoOp|\\$|RackAwareAssignor|Custom|InMemory|Dummy|GroupedUser|LocalTiered).*"))
-                throw new NeedsInternals("a Java plugin in " + key);
+        Plugins.replace(p, shared.clusterId());
         // Shorter waits, where the test leaves them open.
         if (Runner.name.matches("(clients.consumer|tools.consumer|tools.Groups).*")) {
             // Its members would evict each other for ever unless they join together.
@@ -371,7 +365,11 @@ public class Node {
         for (int at = all.indexOf("\n" + name); at >= 0; at = all.indexOf("\n" + name, at + 1)) {
             String line = all.substring(at + 1, all.indexOf('\n', at + 1));
             if (Stream.of(labels).allMatch(line::contains))
-                values.add((long) Double.parseDouble(line.substring(line.lastIndexOf(' ') + 1)));
+                values.add(
+                        (long)
+                                Math.ceil(
+                                        Double.parseDouble(
+                                                line.substring(line.lastIndexOf(' ') + 1))));
         }
         return values.build();
     }

@@ -6,6 +6,7 @@ import org.apache.kafka.common.metrics.Measurable;
 import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.server.metrics.KafkaYammerMetrics;
 
+import java.util.List;
 import java.util.Map;
 import java.util.function.ToLongFunction;
 
@@ -17,15 +18,17 @@ class NodeMetrics {
     private static final String RENEWALS_METER = "ackType=Renew";
     private static final String RENEWALS =
             "kafka_server_sharegroupmetrics_recordacknowledgements_total";
+    private static final String THROTTLE_HISTOGRAM =
+            "kafka.network:type=RequestMetrics,name=ThrottleTimeMs,request=";
+    private static final String THROTTLE_TIME =
+            "kafka_network_requestmetrics_throttletime_seconds_sum";
     private static final String SOCKETS = "kafka_server_socket_server_metrics_";
     private static final String EXPIRED = SOCKETS + "expired_connections_killed_total";
     private static final Map<String, String> OF_BROKER =
             Map.of(
                     "expired-connections-killed-count", EXPIRED,
-                    "failed-authentication-total",
-                            SOCKETS + "failed_authentication_total",
-                    "successful-authentication-total",
-                            SOCKETS + "successful_authentication_total",
+                    "failed-authentication-total", SOCKETS + "failed_authentication_total",
+                    "successful-authentication-total", SOCKETS + "successful_authentication_total",
                     "failed-reauthentication-total", SOCKETS + "failed_reauthentication_total",
                     "successful-reauthentication-total",
                             SOCKETS + "successful_reauthentication_total");
@@ -43,6 +46,11 @@ class NodeMetrics {
                 });
         meter(UNCLEAN_METER, node -> node.sum(UNCLEAN));
         meter(RENEWALS_METER, node -> node.sum(RENEWALS, "Renew"));
+        if (Runner.name.contains("QuotaTest"))
+            for (String request : List.of("Produce", "FetchConsumer"))
+                meter(
+                        THROTTLE_HISTOGRAM + request,
+                        node -> node.sum(THROTTLE_TIME, '"' + request + '"'));
     }
 
     /** Only one node counts in these tests, and all nodes of KafkaHost show its meter. */
@@ -66,12 +74,15 @@ class NodeMetrics {
         add.setAccessible(true);
         add.invoke(
                 KafkaYammerMetrics.defaultRegistry(),
-                new MetricName("external", "Node", name),
+                name.contains(":")
+                        ? new MetricName("external", "Node", name, null, name)
+                        : new MetricName("external", "Node", name),
                 meter);
     }
 
     static Metrics of(Node node) {
-        if (!Runner.name.contains("EndToEndAuthorization"))
+        if (Runner.name.matches(".*(ClientId|User)QuotaTest.*")) return Quotas.metrics(node);
+        if (!Runner.name.matches(".*(EndToEndAuthorization|GssapiAuthentication).*"))
             throw new NeedsInternals("KafkaBroker.metrics");
         var metrics = new Metrics();
         OF_BROKER.forEach(
@@ -87,6 +98,15 @@ class NodeMetrics {
         metrics.metrics()
                 .forEach(
                         (name, metric) -> {
+                            if (name.name().equals("throttle-time")
+                                    && (Double) metric.metricValue() > 0)
+                                out.append(
+                                        Quotas.THROTTLED
+                                                + "{%s} 1\n"
+                                                        .formatted(
+                                                                Quotas.KEYS.get(
+                                                                        name.group()
+                                                                                .toLowerCase())));
                             if (OF_BROKER.containsKey(name.name()))
                                 out.append(
                                         OF_BROKER.get(name.name())
@@ -98,6 +118,16 @@ class NodeMetrics {
                 .allMetrics()
                 .forEach(
                         (name, metric) -> {
+                            if (name.toString().startsWith(THROTTLE_HISTOGRAM))
+                                out.append(
+                                        THROTTLE_TIME
+                                                + "{\"%s\"} %s\n"
+                                                        .formatted(
+                                                                name.toString()
+                                                                        .replace(
+                                                                                THROTTLE_HISTOGRAM,
+                                                                                ""),
+                                                                ((Histogram) metric).max()));
                             if (name.toString().contains(RENEWALS_METER))
                                 out.append(RENEWALS + "{Renew} " + ((Meter) metric).count() + "\n");
                             if (name.getName().equals(UNCLEAN_METER))

@@ -9,6 +9,7 @@ import kafka.server.*;
 
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.acl.*;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.internals.Plugin;
 import org.apache.kafka.common.message.*;
 import org.apache.kafka.common.network.ListenerName;
@@ -22,6 +23,7 @@ import org.apache.kafka.metadata.PartitionRegistration;
 import org.apache.kafka.raft.*;
 import org.apache.kafka.security.CredentialProvider;
 import org.apache.kafka.server.authorizer.*;
+import org.apache.kafka.storage.internals.log.LogConfig;
 import org.apache.kafka.storage.internals.log.UnifiedLog;
 import org.mockito.*;
 
@@ -169,6 +171,10 @@ public class ServerView extends Release {
                         switch (m) {
                             case "metadataCache" -> metadataCache();
                             case "authorizerPlugin" -> authorizerPlugin();
+                            case "quotas" ->
+                                    Runner.name.contains("QuotaTest")
+                                            ? Quotas.managers(node)
+                                            : NONE;
                             case "brokerId" -> node.id;
                             case "clusterId" -> clusterId();
                             case "isConsumerGroupProtocolEnabled" ->
@@ -355,6 +361,32 @@ public class ServerView extends Release {
         return provider;
     }
 
+    private static LongStream baseOffsets(File directory) {
+        return Stream.of(directory.list())
+                .filter(name -> name.endsWith(".log"))
+                .mapToLong(name -> Long.parseLong(name.replace(".log", "")));
+    }
+
+    /** As this broker describes it. */
+    private Object logConfig(String topic) throws Exception {
+        if (!config().interBrokerSecurityProtocol().name.equals("PLAINTEXT")) return NONE;
+        var resource =
+                new DescribeConfigsRequestData.DescribeConfigsResource()
+                        .setResourceType(ConfigResource.Type.TOPIC.id())
+                        .setResourceName(topic)
+                        .setConfigurationKeys(null);
+        var request =
+                new DescribeConfigsRequest.Builder(
+                        new DescribeConfigsRequestData().setResources(List.of(resource)));
+        try (Socket s = new Socket("localhost", boundPort(config().interBrokerListenerName()))) {
+            var response = (DescribeConfigsResponse) LoginProxy.send(s, request.build());
+            var values = new HashMap<String, String>();
+            for (var entry : response.data().results().get(0).configs())
+                if (entry.value() != null) values.put(entry.name(), entry.value());
+            return new LogConfig(values);
+        }
+    }
+
     private Option<UnifiedLog> log(TopicPartition tp) {
         String[] labels = {"topic=\"" + tp.topic() + "\"", "partition=\"" + tp.partition() + "\""};
         return Option.apply(
@@ -378,17 +410,17 @@ public class ServerView extends Release {
                                                                     node.metric(
                                                                             "kafka_log_log_logstartoffset",
                                                                             labels);
+                                                            case "localLogStartOffset" ->
+                                                                    baseOffsets(dir)
+                                                                            .min()
+                                                                            .orElse(0);
+                                                            case "config" -> logConfig(tp.topic());
                                                             case "size" ->
                                                                     node.metric(
                                                                             "kafka_log_log_size",
                                                                             labels);
                                                             case "numberOfSegments" ->
-                                                                    dir.list(
-                                                                                    (d, name) ->
-                                                                                            name
-                                                                                                    .endsWith(
-                                                                                                            ".log"))
-                                                                            .length;
+                                                                    (int) baseOffsets(dir).count();
                                                             default -> NONE;
                                                         }))
                         .orElse(null));
