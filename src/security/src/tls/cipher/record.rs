@@ -129,7 +129,7 @@ impl RecordKey {
 
 impl MessageEncrypter for RecordKey {
     fn encrypt(&mut self, message: OutboundPlainMessage<'_>, sequence: u64) -> Result<OutboundOpaqueMessage, Error> {
-        static ZEROS: [u8; PLAINTEXT_BYTES_MAX + OVERHEAD_BYTES_MAX] = [0; _];
+        static ZEROS: [u8; PLAINTEXT_BYTES_MAX + OVERHEAD_BYTES_MAX] = [0; PLAINTEXT_BYTES_MAX + OVERHEAD_BYTES_MAX];
         let len = message.payload.len() + self.layout.overhead_bytes();
         let (outer_type, version) = match self.layout {
             Layout::Tls13 => (ContentType::ApplicationData, ProtocolVersion::TLSv1_2),
