@@ -120,8 +120,12 @@ fn compare_names(reader: &Named, writer: &Named, c: &mut Comparison<'_>) {
 fn compare_sizes(reader: usize, writer: usize, c: &mut Comparison<'_>) {
     let (new, old) = c.direction.choose((reader, writer), (writer, reader));
     if new != old {
-        let problem = format_args!("The size of a fixed type changed from {old} to {new}");
-        c.refuse("FIXED_SIZE_MISMATCH", "", problem, "Keep the size, or use a new field");
+        c.refuse(
+            "FIXED_SIZE_MISMATCH",
+            "",
+            format_args!("The size of a fixed type changed from {old} to {new}"),
+            "Keep the size, or use a new field",
+        );
     }
 }
 

@@ -68,8 +68,12 @@ impl Check<'_, '_> {
             (Kind::Const(reader), Kind::Const(writer)) => {
                 if self.c.spend_on(reader) && reader != writer {
                     let (new, old) = self.direction.choose((reader, writer), (writer, reader));
-                    let problem = format_args!("The const changed from {old} to {new}");
-                    self.c.refuse("ENUM_ARRAY_CHANGED", "/const", problem, "Keep the value");
+                    self.c.refuse(
+                        "ENUM_ARRAY_CHANGED",
+                        "/const",
+                        format_args!("The const changed from {old} to {new}"),
+                        "Keep the value",
+                    );
                 }
             }
             (Kind::Not(reader), Kind::Not(writer)) => {
@@ -132,9 +136,13 @@ impl Check<'_, '_> {
             || readers.len() == 1 && writer_criterion == Criterion::All;
         if !is_widened {
             let (new, old) = direction.choose((criterion, writer_criterion), (writer_criterion, criterion));
-            let problem = format_args!("{} changed to {}", old.keyword(), new.keyword());
             let remedy = direction.choose("Keep it, or change it to anyOf", "Keep it. Only anyOf may be changed");
-            return self.c.refuse("COMBINED_TYPE_CHANGED", "", problem, remedy);
+            return self.c.refuse(
+                "COMBINED_TYPE_CHANGED",
+                "",
+                format_args!("{} changed to {}", old.keyword(), new.keyword()),
+                remedy,
+            );
         }
         if readers.len() > writers.len() && criterion == Criterion::All {
             self.refuse_constraint("PRODUCT_TYPE_EXTENDED", "allOf", "a further constraint");

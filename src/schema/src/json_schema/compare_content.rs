@@ -174,8 +174,11 @@ impl Check<'_, '_> {
             match writer.dependent_schemas.get(name) {
                 Some(&written) => self.require(format_args!("/dependencies/{name}"), id, written),
                 None => {
-                    let constraint = format_args!("a dependent schema for the property {name}");
-                    self.refuse_constraint("DEPENDENCY_SCHEMA_ADDED", "dependencies", constraint);
+                    self.refuse_constraint(
+                        "DEPENDENCY_SCHEMA_ADDED",
+                        "dependencies",
+                        format_args!("a dependent schema for the property {name}"),
+                    );
                 }
             }
         }
@@ -230,12 +233,18 @@ impl Check<'_, '_> {
                     self.require(format_args!("/items/{index}"), read, written);
                 }
                 (Unlisted::Schema(read), Unlisted::Open) if !self.reader.is_anything(read) => {
-                    let constraint = format_args!("a schema for item {index}");
-                    self.refuse_constraint("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", "items", constraint);
+                    self.refuse_constraint(
+                        "ITEM_ADDED_TO_OPEN_CONTENT_MODEL",
+                        "items",
+                        format_args!("a schema for item {index}"),
+                    );
                 }
                 (Unlisted::Closed, Unlisted::Schema(written)) if !self.writer.is_nothing(written) => {
-                    let constraint = format_args!("no room for item {index}");
-                    self.refuse_constraint("ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL", "items", constraint);
+                    self.refuse_constraint(
+                        "ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+                        "items",
+                        format_args!("no room for item {index}"),
+                    );
                 }
                 _ => {}
             }

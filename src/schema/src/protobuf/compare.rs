@@ -28,8 +28,12 @@ impl PairRules for Rules<'_> {
             let (reader, writer) = (&self.reader.package, &self.writer.package);
             if reader != writer {
                 let (new, old) = c.direction.choose((reader, writer), (writer, reader));
-                let problem = format_args!("The package changed from \"{old}\" to \"{new}\"");
-                c.refuse("PACKAGE_CHANGED", "", problem, "Keep the package");
+                c.refuse(
+                    "PACKAGE_CHANGED",
+                    "",
+                    format_args!("The package changed from \"{old}\" to \"{new}\""),
+                    "Keep the package",
+                );
             }
             return self.messages(reader, &self.writer.messages, c);
         }

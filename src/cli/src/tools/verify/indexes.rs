@@ -85,8 +85,7 @@ impl OffsetIndex {
             if u64::from(entry.position) == spot.position {
                 self.begun = Some(entry);
             } else {
-                let what =
-                    format_args!("offset {} at position {}, where no batch begins", entry.offset, entry.position);
+                let what = format!("offset {} at position {}, where no batch begins", entry.offset, entry.position);
                 report.finding(&self.inner.path, what);
             }
         }
@@ -99,10 +98,8 @@ impl OffsetIndex {
 
     fn abandon(&mut self, report: &mut Report<'_>) {
         if let Some(entry) = self.begun.take() {
-            let what = format_args!(
-                "offset {} at position {}: no batch there ends at this offset",
-                entry.offset, entry.position
-            );
+            let what =
+                format!("offset {} at position {}: no batch there ends at this offset", entry.offset, entry.position);
             report.finding(&self.inner.path, what);
         }
     }
