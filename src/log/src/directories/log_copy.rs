@@ -10,6 +10,7 @@ use super::dir::{CheckpointEntry, LogDir, random_id};
 use crate::backup::BackupHold;
 use crate::core::{Log, Unsynced};
 use crate::format::files::{self, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, segment_bases};
+use crate::format::intact::IntactBatches;
 use crate::format::names;
 use crate::recovery::loss::DAMAGE_MARKER;
 use crate::removal::stray::set_aside_log;
@@ -63,14 +64,17 @@ pub struct LogCopy {
     segments: Option<BTreeMap<Offset, Progress>>,
     /// The copy's segment that was written last. Only this descriptor is certain to report a failed write-back.
     open: Option<(Offset, File)>,
+    /// An earlier process has left it, and it may reach further than the log.
+    is_unchecked: bool,
 }
 
 impl LogCopy {
     /// Goes on in `unfinished`, or begins a new directory in `target`. It touches no file.
     pub fn new(partition: TopicPartition, target: &LogDir, unfinished: Option<PathBuf>) -> Self {
+        let is_unchecked = unfinished.is_some();
         let path =
             unfinished.unwrap_or_else(|| target.path().join(names::suffixed(&partition, random_id(), names::FUTURE)));
-        Self { partition, path, segments: None, open: None }
+        Self { partition, path, segments: None, open: None, is_unchecked }
     }
 
     fn progress(&self, base: Offset) -> Progress {
@@ -102,11 +106,13 @@ impl LogCopy {
             let sizes = BTreeMap::from_iter(log.segments.iter().copied());
             let len = |base| fs::len(&FileKind::Log.path(&self.path, base)).unwrap_or(u64::MAX);
             if found.iter().any(|base| *base >= log.segments[0].0 && len(*base) > sizes.get(base).copied().unwrap_or(0))
+                || self.reaches_across(&found, log.segments[0].0)?
             {
                 self.set_aside()?;
                 found.clear();
             }
         }
+        self.is_unchecked = false;
         let needed = log
             .segments
             .iter()
@@ -123,6 +129,22 @@ impl LogCopy {
         self.copy_file(&log.dir.join(PARTITION_METADATA))?;
         self.segments = Some(found.into_iter().map(|base| (base, Progress::default())).collect());
         Ok(())
+    }
+
+    /// Whether a segment of the copy begins before the log's `first` one and has records from there on. A log that has lost
+    /// its end begins again at its log start offset.
+    fn reaches_across(&self, found: &[Offset], first: Offset) -> io::Result<bool> {
+        let Some(&base) = found.iter().filter(|base| **base <= first).max().filter(|base| **base < first) else {
+            return Ok(false);
+        };
+        let file = File::open(&FileKind::Log.path(&self.path, base), OpenMode::Read)?;
+        let mut batches = IntactBatches::new(file.clone(), 0..file.len()?, base, None);
+        while let Some(batch) = batches.next_batch()? {
+            if batch.offsets.end > first {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Copies up to `bytes_max`, or completes a closed segment. Returns the bytes that it has written.
@@ -260,8 +282,11 @@ impl LogCopy {
         log.dir.with_file_name(names::suffixed(&self.partition, random_id(), names::DELETE))
     }
 
-    /// Deletes the copy. The next step begins a new one.
+    /// Deletes the copy, unless it may reach further than the log. The next step begins a new one.
     pub fn delete(&mut self, reason: Reason) -> io::Result<()> {
+        if self.is_unchecked {
+            return self.set_aside();
+        }
         (self.segments, self.open) = (None, None);
         disk::delete_log(&self.path, reason)
     }
@@ -313,5 +338,53 @@ impl Log {
         (self.flushed, self.journal, self.unsynced) = (self.written_offset(), None, Unsynced::default());
         self.segments.iter_mut().rev().skip(1).for_each(|segment| segment.synced = true);
         self.check_invariants();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LogConfig;
+    use crate::test_support::{CLEAN, append, batch, open, write};
+
+    /// A copy of offsets 0 to 5 that an earlier process has left.
+    fn unfinished_copy(dir: &Path) -> LogCopy {
+        let mut log = open(dir, &LogConfig::default(), CLEAN);
+        append(&mut log, batch(6, 100, 0));
+        write(&mut log);
+        LogCopy {
+            partition: log.partition.clone(),
+            path: log.dir().into(),
+            segments: None,
+            open: None,
+            is_unchecked: true,
+        }
+    }
+
+    fn has_stray_log(dir: &Path) -> bool {
+        fs::read_dir(dir).unwrap().iter().any(|entry| entry.name.ends_with("-stray"))
+    }
+
+    #[test]
+    fn a_copy_is_kept_if_it_reaches_beyond_the_start_of_an_emptied_log() {
+        for (start, is_kept) in [(Offset(5), true), (Offset(6), false)] {
+            let dir = tempfile::tempdir().unwrap();
+            let log = LogFiles {
+                dir: dir.path().join("source").into(),
+                segments: vec![(start, 0)],
+                start,
+                end: start,
+                generation: 0,
+            };
+            unfinished_copy(dir.path()).step(&log, CHUNK_BYTES).unwrap();
+            assert_eq!(has_stray_log(dir.path()), is_kept, "{start}");
+        }
+    }
+
+    #[test]
+    fn a_copy_is_kept_if_its_move_is_cancelled_before_it_resumes() {
+        let dir = tempfile::tempdir().unwrap();
+        unfinished_copy(dir.path()).delete(Reason::UnusedCopy).unwrap();
+        assert!(has_stray_log(dir.path()));
     }
 }
