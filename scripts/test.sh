@@ -250,7 +250,9 @@ if [ "$only" = basic ]; then
   rust_tests rust "${workspace[@]}"
   step "release build" wait "$release"; step "python packages" wait "$python"
   start_simulations
-  BASIC=1 scenarios clients "$@"
+  scratch=$(mktemp -d) # not in the checkout, whose path can be too long for a socket
+  BASIC=1 scenarios clients --basetemp "$scratch" "$@"
+  if [ "$failed" -eq 0 ]; then chmod -R u+rwX "$scratch"; rm -rf "$scratch"; else say "the scenarios' files are in $scratch"; fi
   collect simulation{,-tiered,-power-cuts,-counts} quorum
   left_out+=("the packages, the short campaign and the lint checks: scripts/test.sh all")
   finish
