@@ -188,6 +188,9 @@ impl SharePartition {
         self.archive_available(self.start, log_start.plus(-1));
         self.start = log_start;
         self.end = self.end.max(log_start);
+        if self.active_gap().is_some_and(|gap| gap.start < log_start) {
+            self.gap_moves_to(log_start);
+        }
         self.advance_start();
     }
 

@@ -67,7 +67,11 @@ impl SharePartition {
     }
 
     pub(super) fn write_of(&self, id: TransitionId, batches: Vec<StateBatch>) -> Write {
-        Write { id, start: self.start, delivery_complete_count: self.delivery_complete_count(), batches }
+        // The log start offset may pass records that wait for their dead letters. The next leader must still find them.
+        let mut passed = self.runs.iter().take_while(|(first, _)| *first < self.start);
+        let waiting = passed.find(|(_, run)| matches!(run.state, RecordState::Archiving { .. }));
+        let start = waiting.map_or(self.start, |(first, _)| first);
+        Write { id, start, delivery_complete_count: self.delivery_complete_count(), batches }
     }
 
     /// The outcome of write `id`. True where something may be acquired that could not be before.

@@ -1,7 +1,7 @@
 //! Every event in every state, as a table; then the cursors.
 
 use super::support::*;
-use crate::share_partition::{AcknowledgeError, AcquireMode, Limits, RecordState, SharePartition};
+use crate::share_partition::{AcknowledgeError, AcquireMode, Limits, RecordState, SharePartition, StateBatch};
 use corelog_base::{Instant, Offset};
 
 use AcknowledgeError::{InvalidRecordState, InvalidRequest};
@@ -195,6 +195,30 @@ fn the_log_start_archives_what_nobody_holds() {
     let mut p = empty(0);
     p.log_start_moved(Offset(7));
     assert_eq!(cursors(&mut p), (7, 7, 7));
+}
+
+#[test]
+fn the_stored_start_offset_waits_for_dead_letters_that_the_log_start_has_passed() {
+    let mut p = empty(0);
+    p.set_limits(Limits { has_dead_letters: true, ..LIMITS });
+    fetch(&mut p, "a", &tens(0, 2));
+    acked(&mut p, "a", &[ack(0, 9, &[3])]);
+    p.log_start_moved(Offset(12));
+    for (written_up_to, stored_start) in [(4, 4), (10, 12)] {
+        let letters = Vec::from_iter(p.dead_letters());
+        assert_eq!(p.archive(&letters, Offset(written_up_to)).start, Offset(stored_start));
+    }
+}
+
+#[test]
+fn a_gap_in_the_loaded_state_is_not_fetched_below_the_log_start() {
+    let accepted =
+        StateBatch { first: Offset(20), last: Offset(29), state: RecordState::Acknowledged.id(), delivery_count: 1 };
+    for (log_start, next) in [(12, 12), (25, 30), (29, 30), (40, 40)] {
+        let mut p = SharePartition::new(LIMITS, Offset(0), std::slice::from_ref(&accepted)).unwrap();
+        p.log_start_moved(Offset(log_start));
+        assert_eq!(p.next_fetch_offset(), Offset(next), "{log_start}");
+    }
 }
 
 #[test]
