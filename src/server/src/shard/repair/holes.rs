@@ -103,6 +103,12 @@ impl Repairer {
         (others, leader, ReplicaStanding::of(&image, partition, node).is_last_leader())
     }
 
+    /// Then no replica that the repair has waited for is absent any more.
+    fn are_others_in_sync(&self) -> bool {
+        let (others, ..) = self.replicas();
+        self.shard.image().partition(&self.id).is_some_and(|it| others.iter().all(|id| it.isr.contains(id)))
+    }
+
     async fn run(&self) -> Result<(), Obstacle> {
         let (shard, id) = (&self.shard, self.id);
         if self.replicas().0.is_empty() {
@@ -175,7 +181,8 @@ impl Repairer {
         let (shard, cleaner) = (&self.shard, &self.shard.maintenance.cleaner);
         let _turn = self.unless_ended(shard.replication.repair_turn.lock()).await?;
         // A move may hold the log for hours, and its copy would be out of date.
-        let is_urgent = shard.shared.replica_faults.get(&self.id) == Some(ReplicaFault::Damaged);
+        let is_urgent =
+            shard.shared.replica_faults.get(&self.id) == Some(ReplicaFault::Damaged) || self.are_others_in_sync();
         let moving_to = is_urgent.then(|| shard.log_dir_mover.cancel(&self.id)).flatten();
         while !cleaner.pause(self.id) {
             if moving_to.is_none() {
