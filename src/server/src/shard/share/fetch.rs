@@ -160,6 +160,8 @@ async fn fetch_partition(
     }
 }
 
+type QueueTurn = (Rc<Queue>, Rc<Partition>, Turn);
+
 /// Joins the group's queue of a partition, and registers `watch`. `None` while another fetch reads for that queue.
 pub(super) fn take_turn(
     shard: &Rc<Shard>,
@@ -167,7 +169,7 @@ pub(super) fn take_turn(
     id: TopicIdPartition,
     watch: Option<&Rc<Watch>>,
     slot: usize,
-) -> Result<Option<(Rc<Queue>, Rc<Partition>, Turn)>, ShareError> {
+) -> Result<Option<QueueTurn>, ShareError> {
     let (queue, partition) = shard.share_queues.get_or_begin(shard, &Key::new(&ask.group, id))?;
     queue.join(&ask.member, ask.session);
     if let Some(watch) = watch {
