@@ -105,7 +105,7 @@ def expect_records(cluster: Cluster, acknowledged: set[tuple]) -> None:
         missing.difference_update((it.partition(), it.offset(), it.value()) for it in consumer.consume(100_000, 0.5))
         return not missing
 
-    wait_for(has_all, lambda: f"{len(missing)} acknowledged records are missing", 60)
+    wait_for(has_all, lambda: f"{len(missing)} acknowledged records are missing, such as {list(missing)[:5]}: {cluster.partitions('t')}", 60)
     consumer.close()
 
 
@@ -158,8 +158,10 @@ def test_five_brokers_on_small_disks_are_added_drained_killed_and_filled(make_di
         assert "no other broker has room" in tool(cluster, "node drain 4", 1).err
     expect_throttles(cluster)
     tool(cluster, "balancer mode off")
+    expect_records(cluster, acknowledged)
 
-    # Each partition has a replica on one of any two of the four brokers.
+    # Each partition has a replica on one of any two of the four brokers. Below its minimum ISR, a new leader's high watermark stays behind.
+    tool(cluster, "configs --alter --topic t --add-config min.insync.replicas=1")
     for node in cluster[3], cluster[5]:
         node.stop()
     controller.restart(JAVA)
