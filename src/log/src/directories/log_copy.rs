@@ -64,7 +64,7 @@ pub struct LogCopy {
     segments: Option<BTreeMap<Offset, Progress>>,
     /// The copy's segment that was written last. Only this descriptor is certain to report a failed write-back.
     open: Option<(Offset, File)>,
-    /// An earlier process has left it, and it may reach further than the log.
+    /// The copy is from before a restart and not yet checked, so it may have records that the log has lost.
     is_unchecked: bool,
 }
 
@@ -282,7 +282,7 @@ impl LogCopy {
         log.dir.with_file_name(names::suffixed(&self.partition, random_id(), names::DELETE))
     }
 
-    /// Deletes the copy, unless it may reach further than the log. The next step begins a new one.
+    /// Deletes the copy, or keeps an unchecked one as a stray log. The next step begins a new one.
     pub fn delete(&mut self, reason: Reason) -> io::Result<()> {
         if self.is_unchecked {
             return self.set_aside();

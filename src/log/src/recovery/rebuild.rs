@@ -172,7 +172,7 @@ pub(crate) fn check_segment(
     if let Some((position, _)) = culprit {
         segment = walk(&file, Segment::new(base, created), position, config.index_interval_bytes)?;
     }
-    // Later segments may not be read, so their entries return.
+    // A correction drops the later epochs. Restore those of later segments, which recovery may not scan.
     for later in refuted.entries().iter().filter(|it| it.start >= order.next && Some(it.epoch) > order.latest) {
         order.epochs.note(later.epoch, later.start);
     }

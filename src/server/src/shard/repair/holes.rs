@@ -103,7 +103,7 @@ impl Repairer {
         (others, leader, ReplicaStanding::of(&image, partition, node).is_last_leader())
     }
 
-    /// Then no replica that the repair has waited for is absent any more.
+    /// Whether all other replicas are in the ISR, so that each can answer the repair.
     fn are_others_in_sync(&self) -> bool {
         let (others, ..) = self.replicas();
         self.shard.image().partition(&self.id).is_some_and(|it| others.iter().all(|id| it.isr.contains(id)))
