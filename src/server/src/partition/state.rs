@@ -218,11 +218,23 @@ impl State {
 
     /// The same for a read that a follower may serve too, if `or_follower`.
     pub fn check_reader(&self, current: LeaderEpoch, or_follower: bool) -> Result<(), ErrorCode> {
-        match (self.check_leader(current), &self.role) {
-            // Only once the leader has found that this log does not diverge. Outside the ISR it may get no more records.
-            (Err(ErrorCode::NotLeaderOrFollower), Role::Follower(Some(_))) if or_follower && self.is_in_isr => Ok(()),
-            (checked, _) => checked,
+        match self.check_leader(current) {
+            Err(ErrorCode::NotLeaderOrFollower) if or_follower && self.is_readable_follower() => Ok(()),
+            checked => checked,
         }
+    }
+
+    /// Outside the ISR a follower may get no more records. Until its leader has answered, it serves only records that no
+    /// unclean election can have replaced.
+    fn is_readable_follower(&self) -> bool {
+        let Role::Follower(leader) = self.role else { return false };
+        let is_clean = || {
+            let last_epoch = self.log.epoch_at(self.high_watermark.plus(-1)).unwrap_or(LeaderEpoch(0));
+            !self.truncating
+                && !self.is_restored
+                && self.registration().is_some_and(|it| it.clean_since.covers(last_epoch))
+        };
+        self.is_in_isr && (leader.is_some() || is_clean())
     }
 
     /// True where `broker` is one of the partition's replicas.
