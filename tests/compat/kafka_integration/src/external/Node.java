@@ -320,6 +320,17 @@ public class Node {
             if (Files.readString(log).contains("panicked")) Runner.note("node " + id + " panicked");
         }
         started = false;
+        if (!timeout.isZero()) awaitMetadataOnOtherBrokers();
+    }
+
+    /** Tests expect that all brokers know the new leaders once a shutdown has returned. */
+    private static void awaitMetadataOnOtherBrokers() throws InterruptedException {
+        long offset = ALL.values().stream().mapToLong(Node::applied).max().orElse(-1);
+        long deadline = System.currentTimeMillis() + 5000;
+        for (Node other : ALL.values())
+            while (other.running()
+                    && other.applied() < offset
+                    && System.currentTimeMillis() < deadline) Thread.sleep(15);
     }
 
     static void stopAll(boolean alsoOfClass) {
