@@ -64,7 +64,7 @@ pub struct LogCopy {
     segments: Option<BTreeMap<Offset, Progress>>,
     /// The copy's segment that was written last. Only this descriptor is certain to report a failed write-back.
     open: Option<(Offset, File)>,
-    /// The copy is from before a restart and not yet checked, so it may have records that the log has lost.
+    /// The copy is from before a restart and not yet compared to its end, so it may have records that the log has lost.
     is_unchecked: bool,
 }
 
@@ -112,7 +112,7 @@ impl LogCopy {
                 found.clear();
             }
         }
-        self.is_unchecked = false;
+        self.is_unchecked &= !found.is_empty();
         let needed = log
             .segments
             .iter()
@@ -166,12 +166,18 @@ impl LogCopy {
             return Ok(0);
         };
         progress.bytes += len;
+        self.is_unchecked = self.is_unchecked && self.has_bytes_after(base, progress.bytes)?;
         progress.is_final = progress.bytes == size && at + 1 < log.segments.len();
         if progress.is_final {
             self.finish_segment(log, base)?;
         }
         self.segments.get_or_insert_default().insert(base, progress);
         Ok(written)
+    }
+
+    fn has_bytes_after(&self, base: Offset, position: u64) -> io::Result<bool> {
+        let last = self.segments.as_ref().and_then(|all| all.keys().next_back());
+        Ok(last > Some(&base) || fs::len(&FileKind::Log.path(&self.path, base))? > position)
     }
 
     /// `None` where the copy has other bytes there. Zeros are what a power cut leaves.
@@ -298,6 +304,7 @@ impl LogCopy {
             let (partition, path) = (&self.partition, set_aside_log(&self.path, &self.partition, Cause::Move)?);
             tracing::warn!(topic = %partition.topic, %partition, "the copy for a move may have records that the log lacks: kept as {}", path.display());
         }
+        self.is_unchecked = false;
         Ok(())
     }
 }
@@ -347,11 +354,16 @@ mod tests {
     use crate::LogConfig;
     use crate::test_support::{CLEAN, append, batch, open, write};
 
-    /// A copy of offsets 0 to 5 that an earlier process has left.
-    fn unfinished_copy(dir: &Path) -> LogCopy {
+    fn log_of_six_records(dir: &Path) -> Log {
         let mut log = open(dir, &LogConfig::default(), CLEAN);
         append(&mut log, batch(6, 100, 0));
         write(&mut log);
+        log
+    }
+
+    /// A copy of offsets 0 to 5 that an earlier process has left.
+    fn unfinished_copy(dir: &Path) -> LogCopy {
+        let log = log_of_six_records(dir);
         LogCopy {
             partition: log.partition.clone(),
             path: log.dir().into(),
@@ -382,9 +394,15 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_kept_if_its_move_is_cancelled_before_it_resumes() {
-        let dir = tempfile::tempdir().unwrap();
-        unfinished_copy(dir.path()).delete(Reason::UnusedCopy).unwrap();
-        assert!(has_stray_log(dir.path()));
+    fn the_copy_of_a_cancelled_move_is_kept_unless_all_its_bytes_were_compared() {
+        for (compared, is_kept) in [(None, true), (Some(100), true), (Some(CHUNK_BYTES), false)] {
+            let (source, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+            let mut copy = unfinished_copy(target.path());
+            if let Some(bytes) = compared {
+                copy.step(&log_of_six_records(source.path()).files(), bytes).unwrap();
+            }
+            copy.delete(Reason::UnusedCopy).unwrap();
+            assert_eq!(has_stray_log(target.path()), is_kept, "{compared:?}");
+        }
     }
 }
