@@ -62,9 +62,12 @@ impl Expected {
         let first = found.segments.keys().next().copied().unwrap_or_default();
         let orphan = found.orphaned_indexes.range(known.log_start..).next().copied();
         let is_empty = found.segments.values().all(|segment| segment.size == 0);
-        let was_deleting = found.deleted_segments.range(..first).next().is_some();
+        let last_deleted = found.deleted_segments.range(..first).next_back().map(|(base, _)| base);
+        // DeleteRecords may have put the start inside the segment of these indexes.
+        let has_lost_first = found.orphaned_indexes.range(..first.min(known.log_start)).next_back() > last_deleted;
+        let may_start_later = config.compact || is_empty || last_deleted.is_some();
         // A tiered log starts before its first segment.
-        let knows_start = config.tiered.is_none() && (was_clean || !(config.compact || is_empty || was_deleting));
+        let knows_start = config.tiered.is_none() && (was_clean || has_lost_first || !may_start_later);
         // Kafka leaves a log out of the checkpoint if it starts with its first segment, so the epochs have to confirm a zero.
         let lacks_start =
             knows_start && first > known.log_start && (known.log_start > Offset::ZERO || has_epoch_at_zero(path));

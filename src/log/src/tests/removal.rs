@@ -235,6 +235,26 @@ fn one_index_tells_a_start_after_a_crash_that_retention_took_the_first_segment()
 }
 
 #[test]
+fn an_earlier_deletion_does_not_explain_the_loss_of_the_segment_in_which_the_log_starts() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = dirs(&[dir.path()]);
+    let mut log = first.open_or_create(&wanted(0), now()).unwrap();
+    for _ in 0..3 {
+        log.roll(now());
+        append(&mut log, batch(5, 100, 0));
+    }
+    first.dirs()[0].raise_log_start(log.partition(), Offset(7));
+    first.dirs()[0].write_checkpoints().unwrap();
+    rename_segments(log.dir(), &[Offset::ZERO], Reason::BelowLogStart(Offset(7))).unwrap();
+    fs::remove_file(FileKind::Log.path(log.dir(), Offset(5))).unwrap();
+    drop((log, first));
+    let restarted = dirs(&[dir.path()]);
+    restarted.mark_damaged_logs();
+    assert_eq!(restarted.open_or_create(&wanted(0), now()).unwrap().start_offset(), Offset(7));
+    assert_eq!(restarted.take_loss(&wanted(0).id), Some(Loss::Segment(Offset(7))));
+}
+
+#[test]
 fn a_second_crash_does_not_turn_a_deleted_segment_into_a_lost_one() {
     let dir = tempfile::tempdir().unwrap();
     let first = dirs(&[dir.path()]);
