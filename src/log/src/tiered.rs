@@ -95,12 +95,9 @@ impl Log {
 
     /// Puts `earlier` before the leader epochs. An epoch file that a power cut took is rebuilt from the local segments alone.
     pub fn prepend_epochs(&mut self, earlier: &[EpochStart]) {
-        let mut epochs = Epochs::default();
-        for entry in earlier.iter().chain(self.epochs.entries()) {
-            epochs.note(entry.epoch, entry.start);
-        }
-        epochs.truncate_from_start(self.start);
-        (self.epochs, self.epochs_unwritten) = (epochs, true);
+        self.epochs.prepend(earlier);
+        self.epochs.truncate_from_start(self.start);
+        self.epochs_unwritten = true;
     }
 
     /// Bytes of the local segments that are not uploaded completely, the active one included.

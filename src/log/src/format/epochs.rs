@@ -65,6 +65,13 @@ impl Epochs {
         true
     }
 
+    /// Puts `earlier` before the first epoch, except for those that contradict it.
+    pub(crate) fn prepend(&mut self, earlier: &[EpochStart]) {
+        for entry in earlier.iter().chain(&std::mem::take(&mut self.entries)) {
+            self.note(entry.epoch, entry.start);
+        }
+    }
+
     #[inline]
     pub(crate) fn prefetch(&self) {
         self.entries.last().into_iter().for_each(corelog_ring::prefetch::value);

@@ -295,14 +295,16 @@ impl Order<'_> {
     }
 }
 
-/// The leader epochs as the batches have them. Of a segment that begins in the same epoch as the next, one batch is read.
-pub(crate) fn read_epochs(dir: &Path, segments: &[Segment]) -> io::Result<Epochs> {
+/// The leader epochs of the batches before `end`. Of a segment that begins in the same epoch as the next, one batch is read.
+pub(crate) fn read_epochs(dir: &Path, segments: &[Segment], end: Offset) -> io::Result<Epochs> {
     let mut starts: BTreeMap<LeaderEpoch, Offset> = BTreeMap::new();
-    for segment in segments.iter().rev().filter(|segment| segment.written.size > 0) {
+    for segment in segments.iter().rev().filter(|segment| segment.written.size > 0 && segment.base < end) {
         let next_begins_in = starts.keys().next().copied();
         let file = File::open(&segment.path(dir), OpenMode::Read)?;
         let mut scanner = Scanner::new(file, 0, u64::from(segment.written.size), false);
-        while let Some(Ok(batch)) = scanner.next()? {
+        while let Some(Ok(batch)) = scanner.next()?
+            && batch.meta.base < end
+        {
             let epoch = batch.header.map_or(LeaderEpoch::UNKNOWN, |header| header.leader_epoch());
             let start = starts.entry(epoch).or_insert(batch.meta.base);
             *start = batch.meta.base.min(*start);
@@ -316,6 +318,19 @@ pub(crate) fn read_epochs(dir: &Path, segments: &[Segment]) -> io::Result<Epochs
         epochs.note(epoch, start);
     }
     Ok(epochs)
+}
+
+/// The epoch checkpoint forgets what is before the log start offset, and a crash can take that offset back to `start`.
+pub(crate) fn restore_first_epochs(
+    dir: &Path,
+    segments: &[Segment],
+    start: Offset,
+    epochs: &mut Epochs,
+) -> io::Result<()> {
+    if let Some(&first) = epochs.entries().first().filter(|first| first.start > start) {
+        epochs.prepend(read_epochs(dir, segments, first.start)?.entries());
+    }
+    Ok(())
 }
 
 /// The producers as of `end`: the newest snapshot that can be read, and the batches after it.

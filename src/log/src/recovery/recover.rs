@@ -10,7 +10,7 @@ use crate::format::files::{self, FileKind, LEADER_EPOCH_CHECKPOINT};
 use crate::reading::hints::Hints;
 use crate::recovery::found::{Found, find};
 use crate::recovery::mend::Suspects;
-use crate::recovery::rebuild::{read_epochs, replay_producers};
+use crate::recovery::rebuild::{read_epochs, replay_producers, restore_first_epochs};
 use crate::recovery::segments::load_segments;
 use crate::recovery::txn_rebuild;
 use crate::removal::Reason;
@@ -115,7 +115,7 @@ impl UnrecoveredLog {
         let mut epochs = on_disk.clone().unwrap_or_default();
         let (mut segments, is_damaged) = load_segments(&self, recovery, &mut epochs, now.wall, checked)?;
         if on_disk.is_none() {
-            epochs = read_epochs(&self.dir, segments.make_contiguous())?;
+            epochs = read_epochs(&self.dir, segments.make_contiguous(), Offset(i64::MAX))?;
         }
         let first_base = segments.front().map_or(Offset::ZERO, |s| s.base);
         // The records before a tiered log's first segment are in the remote tier.
@@ -137,6 +137,9 @@ impl UnrecoveredLog {
         // A closed segment becomes the active one again when those after it are lost.
         segments.back().map_or(Ok(()), |active| unshare(&active.path(&self.dir)))?;
         let end = segments.back().map_or(start, |s| s.written.next);
+        if !recovery.clean {
+            restore_first_epochs(&self.dir, segments.make_contiguous(), start.max(first_base), &mut epochs)?;
+        }
         let emptied = epochs.epoch_at(end).filter(|_| start == end && end > Offset::ZERO);
         epochs.truncate_from_end(end);
         epochs.truncate_from_start(start);

@@ -258,3 +258,13 @@ fn a_malformed_epoch_file_is_replaced_also_where_no_record_is_left() {
     open(dir.path(), &small(), UNCLEAN).close().unwrap();
     assert_eq!(Epochs::decode(&fs::read_to_string(path).unwrap()), Some(Epochs::default()));
 }
+
+#[test]
+fn records_get_their_epochs_back_when_a_crash_undoes_delete_records() {
+    for checkpoint in ["0\n1\n5 90\n", "0\n1\n5 120\n", "0\n1\n6 120\n"] {
+        let dir = tempfile::tempdir().unwrap();
+        fill(dir.path());
+        fs::write(dir.path().join("t-0/leader-epoch-checkpoint"), checkpoint).unwrap();
+        assert_eq!(open(dir.path(), &small(), UNCLEAN).epochs().encode(), "0\n2\n3 0\n5 75\n", "{checkpoint}");
+    }
+}

@@ -4,11 +4,12 @@
 
 use super::disk_full::handle_disk_full;
 use super::flush::flush;
+use super::housekeeping::{set_checkpoint, write_checkpoints};
 use super::metadata_snapshots::shorten_metadata_log;
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::failure::{close_if_inconsistent, disk_failed};
-use corelog_base::{Instant, TopicIdPartition};
+use corelog_base::{Instant, Offset, TopicIdPartition};
 use corelog_log::LogConfig;
 use corelog_log::removal::deleted::{remove_after, rename_segments, take_deletion_evidence};
 use corelog_ring::{clock, errno, runtime};
@@ -60,17 +61,38 @@ pub(in crate::shard) async fn delete_all_old(shard: Rc<Shard>) {
 }
 
 async fn delete_old_of(shard: &Rc<Shard>, ids: Vec<TopicIdPartition>) {
+    let mut postponed = Vec::new();
     for (done, id) in (1..).zip(ids) {
         if let Some(partition) = shard.partition(&id).filter(|_| !shard.is_stopping()) {
-            delete_old_segments(shard, &partition).await;
+            if needs_start_checkpoint(&partition, Offset::ZERO) && partition.expired(shard.now()).is_some() {
+                set_checkpoint(&shard.shared, &partition);
+                postponed.push((id, partition.start_offset()));
+            } else {
+                delete_old_segments(shard, &partition, Offset::ZERO).await;
+            }
         }
         if done % LOGS_PER_TURN == 0 {
             runtime::yield_now().await;
         }
     }
+    if !postponed.is_empty() {
+        // On a full disk this fails, and only the deletions make room.
+        write_checkpoints(shard).await;
+    }
+    for (id, checkpointed_start) in postponed {
+        if let Some(partition) = shard.partition(&id).filter(|_| !shard.is_stopping()) {
+            delete_old_segments(shard, &partition, checkpointed_start).await;
+        }
+    }
 }
 
-async fn delete_old_segments(shard: &Rc<Shard>, partition: &Rc<Partition>) {
+/// A tiered log's segments do not show where it starts. After a crash, it would look for the deleted ones in the remote tier.
+fn needs_start_checkpoint(partition: &Partition, checkpointed_start: Offset) -> bool {
+    let first_base = || partition.with_log(|log| log.segment_sizes().next()).map_or(Offset::ZERO, |(base, _)| base);
+    partition.is_tiered() && partition.start_offset() > checkpointed_start.max(first_base())
+}
+
+async fn delete_old_segments(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpointed_start: Offset) {
     close_if_inconsistent(shard, partition);
     if partition.is_tiered() && partition.with_log(|log| log.awaits_flush_for_tiering()) {
         flush(shard.clone(), partition.clone()).await;
@@ -78,7 +100,7 @@ async fn delete_old_segments(shard: &Rc<Shard>, partition: &Rc<Partition>) {
     let looked = look_at_ages(partition).await;
     warn_of_future_timestamp(partition);
     let deleted = match looked {
-        Ok(()) => delete_expired(shard, partition).await,
+        Ok(()) => delete_expired(shard, partition, checkpointed_start).await,
         // The files were replaced while we looked, or there was no descriptor: the next check finds them in order.
         Err(e) if e.kind() == io::ErrorKind::NotFound || errno::is_out_of_descriptors(&e) => Ok(()),
         Err(e) => Err(e),
@@ -111,7 +133,7 @@ async fn look_at_ages(partition: &Partition) -> io::Result<()> {
     Ok(())
 }
 
-async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Result<()> {
+async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpointed_start: Offset) -> io::Result<()> {
     let now = shard.now();
     let Some(expired) = partition.expired(now) else { return Ok(()) };
     if expired.all {
@@ -121,9 +143,12 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Res
         handle_disk_full(shard, partition);
     }
     let Some(expired) = partition.expired(now) else { return Ok(()) };
+    let limit =
+        if needs_start_checkpoint(partition, checkpointed_start) { checkpointed_start } else { Offset(i64::MAX) };
     let (dir, bases, delay) = partition.with_log(|log| {
         let delay = Duration::from_millis(log.config().file_delete_delay_ms.unsigned_abs());
-        (log.shared_dir(), log.remove_oldest(expired.segments), delay)
+        let count = log.segment_sizes().skip(1).take(expired.segments).take_while(|(end, _)| *end <= limit).count();
+        (log.shared_dir(), log.remove_oldest(count), delay)
     });
     if bases.is_empty() {
         return Ok(());
