@@ -29,7 +29,9 @@ impl Partition {
         let Truncation::To(offset) = truncation else { return truncation };
         let (log, start) = (&state.log, state.log.start_offset());
         let is_committed = offset < state.high_watermark || Some(offset) < cleaned;
-        let may_be_compacted = state.has_gaps || (log.config().compact && offset < log.active_base());
+        // An abort marker in the active segment also lets the cleaner remove records, and the policy may have changed since.
+        let may_be_compacted =
+            state.has_gaps || cleaned > Some(start) || (log.config().compact && offset < log.active_base());
         let discards = is_committed && may_be_compacted && offset > start && !is_electable(&state, node);
         if discards { Truncation::StartAt(start) } else { truncation }
     }

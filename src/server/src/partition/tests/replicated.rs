@@ -56,6 +56,28 @@ fn a_follower_confirms_only_what_is_flushed_where_the_topic_asks_for_that() {
 }
 
 #[test]
+fn a_follower_serves_consumers_before_its_new_leader_answers_unless_an_election_was_unclean() {
+    let refused = Err(ErrorCode::NotLeaderOrFollower);
+    for (clean_since, isr, expected) in [(5, vec![1, 2], Ok(())), (6, vec![1, 2], refused), (5, vec![2], refused)] {
+        with_follower(i64::MAX, async |follower| {
+            replicate(&follower, batches(&[(0, 5)]), 1).await.unwrap();
+            let record = PartitionRecord {
+                replicas: vec![1, 2],
+                isr,
+                leader: 2,
+                leader_epoch: 6,
+                partition_epoch: 6,
+                ..Default::default()
+            };
+            let mut registration = PartitionRegistration::of(&record);
+            registration.clean_since.0 = LeaderEpoch(clean_since);
+            follower.apply(Arc::new(registration), NODE, now().mono);
+            assert_eq!(follower.state.borrow().check_reader(LeaderEpoch(6), true), expected);
+        });
+    }
+}
+
+#[test]
 fn batches_that_are_cut_off_or_of_a_later_leader_are_left_out() {
     with_follower(i64::MAX, async |follower| {
         let first = batches(&[(0, 5)]);
@@ -216,5 +238,17 @@ fn a_follower_that_stays_behind_is_removed_although_the_partition_no_longer_chan
         partition.clone().write_accepted().await.unwrap();
         let check = |second: i64| partition.check_readers(Duration::from_secs(30), now().mono.plus_ms(second * 1000));
         assert_eq!([1, 10, 20, 31].map(check), [false, false, false, true]);
+    });
+}
+
+#[test]
+fn a_log_that_was_ever_cleaned_is_copied_again_when_it_loses_committed_records() {
+    with_follower(i64::MAX, async |follower| {
+        replicate(&follower, batches(&[(0, 5), (1, 5), (2, 5)]), 2).await.unwrap();
+        let outside_the_isr = corelog_base::BrokerId(3);
+        let widen = |to, cleaned| follower.widen_truncation(Truncation::To(Offset(to)), cleaned, outside_the_isr);
+        assert_eq!(widen(1, Some(Offset(1))), Truncation::StartAt(Offset::ZERO));
+        assert_eq!(widen(2, Some(Offset(1))), Truncation::To(Offset(2)));
+        assert_eq!(widen(1, None), Truncation::To(Offset(1)));
     });
 }
