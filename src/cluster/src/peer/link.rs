@@ -26,6 +26,8 @@ const FIRST_RESPONSE_BYTES_MAX: i32 = 1 << 20;
 const CHUNKS_HELD_MAX: usize = 4;
 /// A send that takes longer waits for the node to read.
 const SEND_BLOCKED_AFTER: Duration = Duration::from_millis(10);
+/// Responses that are buffered during such a send.
+pub(super) const READ_AHEAD_BYTES_MAX: usize = 64 << 20;
 /// The newest version that every KRaft node supports.
 const API_VERSIONS_VERSION: i16 = 3;
 
@@ -173,9 +175,10 @@ impl Link {
                 return future::pending::<Result<(), Cause>>().await;
             }
             runtime::sleep(SEND_BLOCKED_AFTER).await;
-            loop {
+            while self.assembler.bytes() <= READ_AHEAD_BYTES_MAX {
                 self.assembler.push(Bytes::copy_from_slice(&receive_chunk(&self.transport).await?));
             }
+            Err(Cause::Disconnected("the node sends responses without reading requests".into()))
         };
         future::or(sent, read_responses).await?;
         self.in_flight += 1;

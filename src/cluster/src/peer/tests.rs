@@ -117,6 +117,20 @@ fn the_highest_common_version_is_used_and_responses_of_any_size_arrive_whole() {
 }
 
 #[test]
+fn a_blocked_request_buffers_responses_only_up_to_a_limit() {
+    block_on_test(async {
+        let server = Server::new(|_, id| ok(id, 2 * link::READ_AHEAD_BYTES_MAX));
+        let mut connection = Connection::new(server.node.clone(), options());
+        connection.version(ApiKey::Envelope, LONG).await.unwrap();
+        connection.send_pipelined(&EnvelopeRequest::default(), LONG).await.unwrap();
+        server.until_asked().await;
+        let large = EnvelopeRequest { request_data: vec![0; 128 << 20].into(), ..Default::default() };
+        let error = connection.send_pipelined(&large, LONG).await.unwrap_err().to_string();
+        assert!(error.contains("without reading requests"), "{error}");
+    });
+}
+
+#[test]
 fn a_refused_connection_names_the_node_and_its_address() {
     block_on_test(async {
         let closed = net::reserve(([127, 0, 0, 1], 0).into()).unwrap();

@@ -97,6 +97,11 @@ impl Assembler {
         self.chunks.into()
     }
 
+    /// Bytes held.
+    pub fn bytes(&self) -> usize {
+        self.available
+    }
+
     /// Buffers held.
     pub fn chunks(&self) -> usize {
         self.chunks.len()
