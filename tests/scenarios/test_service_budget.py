@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import json
 import os
 import select
 import socket
@@ -59,6 +60,18 @@ def test_connections_of_services_leave_descriptors_to_the_broker(make_broker):
         produce(node, "kafka", [b"served"])
         assert metric(node, "process_open_fds") < devices_max + 180
     assert refusal(node) == 0
+
+
+def test_parsed_schemas_are_charged_and_take_a_quarter_of_the_share_at_most(make_broker):
+    node = make_broker(corelog_services_max_bytes=48 * MIB, **ADMIN, **REGISTRY).start(until="ready")
+    registry = Registry(node)
+    schemas = [json.dumps({"title": str(n), "properties": {str(key): {} for key in range(2000)}}) for n in range(60)]
+    for n, schema in enumerate(schemas):
+        registry.register(f"s{n}", schema, schemaType="JSON")
+    stored = used(node, "registry")
+    for n in range(len(schemas)):
+        registry(f"POST /compatibility/subjects/s{n}/versions/latest", schema="{}", schemaType="JSON")
+    assert 3 * MIB < used(node, "registry") < stored + 8 * MIB and stored < 3 * MIB
 
 
 def offline_devices(node, count):

@@ -2,6 +2,7 @@
 
 mod budget;
 mod health;
+pub mod meter;
 
 pub use budget::{BUDGET_KEY, ServiceBudget, ServiceShare};
 pub use health::{Failure, ServiceHealth};

@@ -22,7 +22,7 @@ fn read<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
 impl Image {
     /// An image without records that will not give any id of `self` again.
     pub(crate) fn emptied(&self, topic_id: Uuid) -> Self {
-        let mut empty = Self { topic_id, withdrawals: self.withdrawals + 1, ..Self::default() };
+        let mut empty = Self { topic_id, withdrawals: self.withdrawals + 1, ..Self::charging(&self.parsed.memory) };
         self.contexts().for_each(|(name, context)| _ = empty.raise_id(name, context.highest_id));
         empty
     }

@@ -5,6 +5,8 @@ use crate::budget::Budget;
 use crate::error::{Error, Result, code};
 use crate::names;
 use crate::stored::{Reference, SchemaKey, StoredSchema};
+use corelog_base::services::meter;
+use corelog_base::state_budget::{self, Charge};
 use corelog_schema::limits::{REFERENCES_MAX, TEXT_BYTES_MAX};
 use corelog_schema::{Format, ImportCache, Schema, Strictness};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +14,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The text of the schemas in one generation of the cache. Parsed, they take many times as much.
 const GENERATION_BYTES_MAX: usize = 1 << 20;
+/// One generation takes at most this part of the registry's memory, or one schema.
+const GENERATION_MEMORY_DIVISOR: usize = 8;
 /// What a small schema counts as.
 const ENTRY_BYTES_MIN: usize = 1 << 10;
 
@@ -19,7 +23,9 @@ struct Entry {
     /// An import can give the id of a deleted schema to another.
     stored: Arc<StoredSchema>,
     parsed: Arc<Schema>,
+    /// What it counts as in its generation.
     bytes: usize,
+    _charge: Charge,
 }
 
 /// What was not used during a whole generation is dropped. Cores never take its lock.
@@ -27,6 +33,7 @@ struct Entry {
 pub(super) struct Cache {
     schemas: Mutex<Generations>,
     imports: ImportCache,
+    pub memory: state_budget::Budget,
 }
 
 #[derive(Default)]
@@ -39,6 +46,11 @@ struct Generations {
 impl Cache {
     fn lock(&self) -> MutexGuard<'_, Generations> {
         self.schemas.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Scales parsed bytes to those of text, so that one limit bounds both.
+    fn as_text_bytes(&self, parsed_bytes: usize) -> usize {
+        parsed_bytes.saturating_mul(GENERATION_BYTES_MAX) / (self.memory.limit() / GENERATION_MEMORY_DIVISOR).max(1)
     }
 }
 
@@ -97,6 +109,11 @@ pub(crate) fn missing_reference(subject: &str, version: i32) -> Error {
 }
 
 impl Image {
+    /// An empty image, whose parsed schemas are charged to `memory`.
+    pub(crate) fn charging(memory: &state_budget::Budget) -> Self {
+        Self { parsed: Arc::new(Cache { memory: memory.clone(), ..Cache::default() }), ..Self::default() }
+    }
+
     /// Parses a schema with its references, or finds it in a bounded cache. Call it off the cores.
     pub fn parse(&self, stored: &Arc<StoredSchema>) -> Result<Arc<Schema>> {
         self.parse_within(&Budget::default(), stored)
@@ -108,10 +125,12 @@ impl Image {
             return Ok(parsed);
         }
         let references = self.resolve(self.context_of(stored), stored.references())?;
-        let parsed =
-            Arc::new(self.parse_text(budget, stored.format, stored.text(), &references, Strictness::Lenient)?);
+        let parse = || self.parse_text(budget, stored.format, stored.text(), &references, Strictness::Lenient);
+        let (parsed, charge) = meter::measure(&self.parsed.memory, parse);
+        let parsed = Arc::new(parsed?);
         let bytes = stored.text().len() + references.iter().map(|it| it.text.len()).sum::<usize>();
-        let entry = Entry { stored: stored.clone(), parsed: parsed.clone(), bytes: bytes.max(ENTRY_BYTES_MIN) };
+        let bytes = bytes.max(self.parsed.as_text_bytes(charge.bytes())).max(ENTRY_BYTES_MIN);
+        let entry = Entry { stored: stored.clone(), parsed: parsed.clone(), bytes, _charge: charge };
         self.parsed.lock().insert(entry);
         Ok(parsed)
     }

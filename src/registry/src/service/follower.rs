@@ -161,10 +161,11 @@ impl Follower {
         while !self.node.is_ready() {
             runtime::sleep(RETRY_BACKOFF / 10).await;
         }
-        let (mut image, mut connection) = (Image::default(), BrokerConnection::default());
+        let memory = &self.node.share(ServiceKind::Registry).memory;
+        let (mut image, mut connection) = (Image::charging(memory), BrokerConnection::default());
         let mut charge = Charge::default();
         while !self.node.is_stopping() {
-            self.node.share(ServiceKind::Registry).memory.set(&mut charge, image.totals().bytes);
+            memory.set(&mut charge, image.totals().bytes);
             let leader = topic::partition(&self.node);
             let known = leader.as_ref();
             let topic_id = known.map_or(Uuid::ZERO, |partition| partition.id.topic_id);

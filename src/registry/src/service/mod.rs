@@ -12,7 +12,7 @@ use crate::queries::{Options, Query, Reader};
 use bytes::Bytes;
 use corelog_base::Instant;
 use corelog_base::local::Lock;
-use corelog_base::services::ServiceKind;
+use corelog_base::services::{ServiceKind, meter};
 use corelog_cluster::peer::before;
 use corelog_cluster::peer::envelope::Origin;
 use corelog_config::RegistryConfig;
@@ -169,6 +169,8 @@ impl Registry {
 
     /// For every job that may parse a schema.
     async fn isolate<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        let memory = self.node.share(ServiceKind::Registry).memory.clone();
+        let job = move || meter::measure(&memory, job).0;
         self.isolation.run(Threads::Requests, job).await.map_err(|error| match error {
             // Not a status after which clients send the same schema again.
             IsolationError::Panicked => crate::Error::invalid_schema(error.to_string()),

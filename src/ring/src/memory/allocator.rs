@@ -3,6 +3,7 @@
 //! glibc keeps seven blocks of a size per thread. A core that answers dozens of requests in one turn frees more than that, and
 //! the rest takes glibc's slow path.
 
+use corelog_base::services::meter;
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::ptr::null_mut;
@@ -105,12 +106,16 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline(never)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let cached = class_of(layout.size(), layout.align()).and_then(|class| CACHE.with(|cache| cache.pop(class)));
-        // SAFETY: the size is not zero.
-        cached.unwrap_or_else(|| unsafe { System.alloc(rounded(layout)) })
+        cached.unwrap_or_else(|| {
+            meter::record(0, rounded(layout).size());
+            // SAFETY: the size is not zero.
+            unsafe { System.alloc(rounded(layout)) }
+        })
     }
 
     #[inline(never)]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        meter::record(0, rounded(layout).size());
         // SAFETY: the size is not zero.
         unsafe { System.alloc_zeroed(rounded(layout)) }
     }
@@ -121,7 +126,10 @@ unsafe impl GlobalAlloc for Allocator {
         CACHE.with(|cache| unsafe {
             match class_of(layout.size(), layout.align()) {
                 Some(class) if cache.enabled.get() => cache.push(class, block),
-                _ => System.dealloc(block, rounded(layout)),
+                _ => {
+                    meter::record(rounded(layout).size(), 0);
+                    System.dealloc(block, rounded(layout));
+                }
             }
         });
     }
@@ -131,7 +139,10 @@ unsafe impl GlobalAlloc for Allocator {
         // SAFETY: the caller guarantees the block and the new layout. The copy stays within both blocks.
         unsafe {
             match (class_of(layout.size(), layout.align()), class_of(size, layout.align())) {
-                (None, None) => System.realloc(block, layout, size),
+                (None, None) => {
+                    meter::record(layout.size(), size);
+                    System.realloc(block, layout, size)
+                }
                 (old, new) if old == new => block,
                 _ => {
                     let moved = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
