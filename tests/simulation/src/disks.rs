@@ -6,7 +6,7 @@ use crate::coverage::count;
 use crate::node::Node;
 use crate::random::{one_in, pause, pick};
 use crate::replica_log::{self, MOUNTS};
-use crate::workload::{TOPIC, backlog};
+use crate::workload::{TOPIC, backlog, table};
 use corelog::log::format::files::PARTITION_METADATA;
 use corelog::ring::file::{File, OpenMode};
 use corelog::ring::fs;
@@ -153,7 +153,12 @@ fn damage(node: &Node, loss: Loss) {
     let mut names = Vec::from_iter(replica_log::directories(node.machine).into_iter().map(|(name, _)| name));
     // Only the main topic is read from every replica, which finds the damage.
     names.retain(|name| !name.starts_with(backlog::TOPIC));
-    if loss == Loss::Bit || !one_in(4) {
+    if matches!(loss, Loss::Segment | Loss::EndOfSegment)
+        && names.iter().any(|it| it == table::PARTITION_NAME)
+        && one_in(2)
+    {
+        names.retain(|name| name == table::PARTITION_NAME);
+    } else if loss == Loss::Bit || !one_in(4) {
         names.retain(|name| name.starts_with(TOPIC));
     }
     if names.is_empty() {

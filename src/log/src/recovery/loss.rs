@@ -85,15 +85,21 @@ impl Expected {
             let Some((_, next)) = found.segments.range(base..).next().filter(|(next, _)| **next > base) else {
                 continue;
             };
-            let (segment, mtime_ms) = (FileKind::Log.path(path, base), next.mtime_ms);
-            mark_damaged(path)?;
-            File::open(&segment, OpenMode::Create)?;
-            // Retention goes by this time.
-            fs::set_mtime_ms(&segment, mtime_ms)?;
-            found.segments.insert(base, FoundSegment { mtime_ms, ..FoundSegment::default() });
+            found.segments.insert(base, create_placeholder(path, base, next.mtime_ms)?);
         }
         Ok(())
     }
+}
+
+/// Creates an empty segment that stands for lost records until a repair fills it. Blocking.
+pub(super) fn create_placeholder(dir: &Path, base: Offset, mtime_ms: i64) -> io::Result<FoundSegment> {
+    let path = FileKind::Log.path(dir, base);
+    mark_damaged(dir)?;
+    File::open(&path, OpenMode::Create)?;
+    // Retention goes by this time.
+    fs::set_mtime_ms(&path, mtime_ms)?;
+    fs::sync_dir(dir)?;
+    Ok(FoundSegment { mtime_ms, ..FoundSegment::default() })
 }
 
 /// Has the next start go on with a repair. Blocking.

@@ -42,9 +42,7 @@ pub(crate) fn load_active(
     if found.size == 0 {
         return Ok(Some(segment));
     }
-    let entries = ((found.offset_index.unwrap_or(0) / 8) as u32, (found.time_index.unwrap_or(0) / 12) as u32);
-    let offset = last_entry::<OffsetEntry>(&FileKind::OffsetIndex.path(dir, base), entries.0, base)?;
-    let time = last_entry::<TimeEntry>(&FileKind::TimeIndex.path(dir, base), entries.1, base)?;
+    let (entries, offset, time) = last_entries(dir, base, found)?;
     let begin = offset.map_or(0, |e| u64::from(e.position));
     let fits = offset.is_none_or(|e| e.offset >= base && begin < found.size) && time.is_none_or(|e| e.offset >= base);
     if !fits || found.size > u64::from(u32::MAX) {
@@ -86,6 +84,30 @@ fn first_timestamp(file: &File, size: u64) -> io::Result<TimestampMs> {
         Some(Ok(batch)) => batch.meta.max_timestamp,
         _ => TimestampMs::NONE,
     })
+}
+
+/// Whether a closed segment ends inside a batch, or before a record that its indexes name. Reads only its last headers.
+pub(crate) fn lacks_end(dir: &Path, base: Offset, found: &FoundSegment) -> io::Result<bool> {
+    let (_, offset, time) = last_entries(dir, base, found)?;
+    let begin = offset.map_or(0, |it| u64::from(it.position)).min(found.size);
+    let file = File::open(&FileKind::Log.path(dir, base), OpenMode::Read)?;
+    let (mut scanner, mut end) = (Scanner::new(file, begin, found.size, false), base);
+    while let Some(batch) = scanner.next()? {
+        let Ok(batch) = batch else { return Ok(true) };
+        end = batch.meta.last.plus(1);
+    }
+    // Apache Kafka preallocates indexes with zeros.
+    Ok(time.is_some_and(|it| it.timestamp.0 > 0 && it.offset >= end))
+}
+
+/// The numbers of entries in the offset index and the time index, and the last of each.
+type LastEntries = ((u32, u32), Option<OffsetEntry>, Option<TimeEntry>);
+
+fn last_entries(dir: &Path, base: Offset, found: &FoundSegment) -> io::Result<LastEntries> {
+    let entries = ((found.offset_index.unwrap_or(0) / 8) as u32, (found.time_index.unwrap_or(0) / 12) as u32);
+    let offset = last_entry::<OffsetEntry>(&FileKind::OffsetIndex.path(dir, base), entries.0, base)?;
+    let time = last_entry::<TimeEntry>(&FileKind::TimeIndex.path(dir, base), entries.1, base)?;
+    Ok((entries, offset, time))
 }
 
 fn last_entry<E: Entry>(path: &Path, entries: u32, base: Offset) -> io::Result<Option<E>> {

@@ -4,7 +4,8 @@
 //! it, damage leaves a hole and the later batches stay. Only a torn end is deleted; all else that goes is kept as a stray log.
 
 use super::found::FoundSegment;
-use super::rebuild::{Checked, Cut, check_segment, load_active};
+use super::loss::create_placeholder;
+use super::rebuild::{Checked, Cut, check_segment, lacks_end, load_active};
 use super::recover::{Recovery, UnrecoveredLog};
 use crate::appending::write::write_index_tails;
 use crate::format::epochs::Epochs;
@@ -53,12 +54,15 @@ pub(super) fn load_segments(
     // compaction has left traces. `last_gap_after` counts the segments before one that no batch follows.
     let (mut has_doubtful_gap, mut last_gap_after) = (false, None);
     while let Some((base, found)) = loader.rest.pop_first() {
-        if let Some(segment) = loader.trusted(base, &found, now)? {
+        let is_compacted = log.config.compact || log.cleaned > Some(base);
+        // No reader could tell a lost end from the work of compaction.
+        let is_short =
+            is_compacted && log.can_be_repaired && loader.next_base().is_some() && lacks_end(&log.dir, base, &found)?;
+        if !is_short && let Some(segment) = loader.trusted(base, &found, now)? {
             last_gap_after = None;
             segments.push_back(segment);
             continue;
         }
-        let is_compacted = log.config.compact || log.cleaned > Some(base);
         let is_end_known = |end| is_compacted || end <= loader.next_base().unwrap_or(recovery.recovery_point);
         let mut checked =
             check_segment(&log.dir, (base, found.size), &log.config, epochs, &is_end_known, now, progress)?;
@@ -66,14 +70,20 @@ pub(super) fn load_segments(
             loader.cut(&checked, cut)?;
         }
         write_index_tails(&mut checked.segment, &log.dir)?;
-        let has_gap = loader.next_base().is_some_and(|next| next > checked.segment.written.next);
+        let end = checked.segment.written.next;
+        let has_gap = loader.next_base().is_some_and(|next| next > end);
         last_gap_after = last_gap_after.filter(|_| checked.segment.written.size == 0);
         segments.push_back(checked.segment);
         // Compaction works from the start of a log, so its traces explain all earlier gaps.
         gap_after = gap_after.filter(|_| !checked.looks_compacted);
         has_doubtful_gap &= !checked.looks_compacted;
         if has_gap && !recovery.is_unflushed(loader.next_base()) {
-            has_hole |= checked.cut.is_some();
+            let is_hole = is_short || checked.cut.is_some();
+            has_hole |= is_hole;
+            // Without it the repair would take the gap for compaction.
+            if is_hole && end > base && log.can_be_repaired && (is_compacted || checked.looks_compacted) {
+                loader.rest.insert(end, create_placeholder(&log.dir, end, found.mtime_ms)?);
+            }
         } else if has_gap && (checked.cut.is_some() || loader.rules_out_compaction()) {
             break;
         } else if has_gap && !is_compacted && !checked.looks_compacted {

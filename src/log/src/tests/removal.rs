@@ -255,6 +255,28 @@ fn an_earlier_deletion_does_not_explain_the_loss_of_the_segment_in_which_the_log
 }
 
 #[test]
+fn the_lost_end_of_a_compacted_segment_leaves_an_empty_segment_for_the_repair() {
+    let config = LogConfig { compact: true, ..LogConfig::default() };
+    let len = batch(1, 100, 0).len() as u64;
+    let cases = [(0, Some(Offset(0))), (len, Some(Offset(1))), (len + 9, Some(Offset(1))), (2 * len, None)];
+    for ((kept, hole), clean) in cases.into_iter().flat_map(|case| [(case, true), (case, false)]) {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        append(&mut log, batch(1, 100, 0));
+        append(&mut log, batch(1, 100, 1));
+        log.roll(now());
+        append(&mut log, batch(1, 100, 2));
+        let file = fs::File::options().write(true).open(FileKind::Log.path(log.dir(), Offset::ZERO)).unwrap();
+        file.set_len(kept).unwrap();
+        let mut found = crate::UnrecoveredLog::open(log.dir().into(), log.partition().clone(), config.clone()).unwrap();
+        (found.can_be_repaired, found.cleaned) = (true, Some(Offset(2)));
+        let log = found.recover(crate::Recovery { clean, recovery_point: Offset(2), ..CLEAN }, now()).unwrap();
+        let empty = log.segment_sizes().find(|(_, size)| *size == 0).map(|(base, _)| base);
+        assert_eq!((log.is_damaged(), empty, log.end_offset()), (hole.is_some(), hole, Offset(3)), "{kept} bytes");
+    }
+}
+
+#[test]
 fn a_second_crash_does_not_turn_a_deleted_segment_into_a_lost_one() {
     let dir = tempfile::tempdir().unwrap();
     let first = dirs(&[dir.path()]);
