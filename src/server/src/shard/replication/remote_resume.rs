@@ -141,7 +141,7 @@ async fn choose_epoch(
     let mut random = [0; 2];
     process::random_bytes(&mut random);
     let wanted = LeaderEpoch(far.saturating_add(u16::from_le_bytes(random).into()));
-    match request_epoch(shard, request.id, wanted).await? {
+    match request_epoch(shard, request.id, elected_in, wanted).await? {
         ErrorCode::None => Ok(wanted),
         ErrorCode::NotController | ErrorCode::InvalidRequest if !is_required => Ok(elected_in),
         error => Err(format!(
@@ -151,7 +151,16 @@ async fn choose_epoch(
     }
 }
 
-async fn request_epoch(shard: &Rc<Shard>, id: TopicIdPartition, epoch: LeaderEpoch) -> Result<ErrorCode, String> {
+async fn request_epoch(
+    shard: &Rc<Shard>,
+    id: TopicIdPartition,
+    elected_in: LeaderEpoch,
+    epoch: LeaderEpoch,
+) -> Result<ErrorCode, String> {
+    // The partition may have moved to another core, which has raised the epoch already.
+    let current = shard.with_image(|image| image.partition(&id).map(|it| (it.leader_epoch, it.partition_epoch)));
+    let (_, partition_epoch) =
+        current.filter(|(epoch, _)| *epoch == elected_in).ok_or("its leader epoch has changed")?;
     if !shard.is_member() {
         let change = change_metadata(shard, move |image, _| match raise_leader_epoch(image, id, epoch) {
             Ok(record) => Decision { records: vec![record], response: ErrorCode::None },
@@ -162,7 +171,7 @@ async fn request_epoch(shard: &Rc<Shard>, id: TopicIdPartition, epoch: LeaderEpo
     let partition = PartitionData {
         partition_index: id.partition,
         leader_epoch: epoch.0,
-        partition_epoch: shard.with_image(|image| image.partition(&id).map_or(-1, |it| it.partition_epoch.0)),
+        partition_epoch: partition_epoch.0,
         leader_recovery_state: RAISE_LEADER_EPOCH,
         ..PartitionData::default()
     };
