@@ -74,7 +74,11 @@ async fn create(cluster: &Rc<Cluster>, name: &str, partitions: usize, configs: &
         ..Default::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let create = async |client: &mut Client| status(client.send_to_any(&request).await?.topics[0].error_code);
+    let create = async |client: &mut Client| match status(client.send_to_any(&request).await?.topics[0].error_code) {
+        // As in Kafka, this is the answer while all brokers are fenced after an outage.
+        Err(ErrorCode::InvalidReplicationFactor) => Err(ErrorCode::LeaderNotAvailable),
+        created => created,
+    };
     // The response to an earlier attempt may have been lost.
     let created = Client::new(cluster).retry(create).await;
     assert!(matches!(created, Ok(()) | Err(ErrorCode::TopicAlreadyExists)), "{created:?} for a new topic");
