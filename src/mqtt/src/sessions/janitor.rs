@@ -171,6 +171,10 @@ impl Brokers {
 async fn perform(sessions: Rc<Sessions>, key: Key, entry: Entry, job: Job) -> Result<(), Unavailable> {
     let Some(writers) = writers_to_revoke(&sessions, &key, &entry, job) else { return Ok(()) };
     sessions.revoke(writers.clone()).await?;
+    if writers.is_empty() && entry.value.phase == Phase::Claimed {
+        // The state that follows a dead holder's claim may be appended and not yet committed. The tombstone would remove it.
+        sessions.read_back(sessions.probe()).await?;
+    }
     let is_due = || writers_to_revoke(&sessions, &key, &entry, job).is_some_and(|it| it == writers);
     let (now, mut value) = (clock::now().wall, Value { replaces: entry.offset, ..entry.value.clone() });
     if value.phase == Phase::Connected {
