@@ -243,7 +243,9 @@ fn an_earlier_deletion_does_not_explain_the_loss_of_the_segment_in_which_the_log
         log.roll(now());
         append(&mut log, batch(5, 100, 0));
     }
-    first.dirs()[0].raise_log_start(log.partition(), Offset(7));
+    flush(&mut log);
+    log.increment_start_offset(Offset(7));
+    first.set_checkpoint(&log, log.end_offset());
     first.dirs()[0].write_checkpoints().unwrap();
     rename_segments(log.dir(), &[Offset::ZERO], Reason::BelowLogStart(Offset(7))).unwrap();
     fs::remove_file(FileKind::Log.path(log.dir(), Offset(5))).unwrap();

@@ -104,7 +104,7 @@ impl VoterLog {
 
     /// The first point from which all records and the epoch before them are known.
     pub fn start(&self) -> SnapshotId {
-        // After a restart the log starts with its first segment again, but retention has dropped the epochs there.
+        // Records can be served only where their epochs are known.
         let log = &self.store.log;
         let start =
             log.epochs().entries().first().map_or(log.end_offset(), |entry| entry.start).max(log.start_offset());

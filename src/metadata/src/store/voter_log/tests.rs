@@ -70,7 +70,7 @@ fn images_and_batches_in_memory_are_bounded() {
 }
 
 #[test]
-fn records_whose_epochs_retention_has_dropped_are_not_served_after_a_restart() {
+fn records_whose_epochs_retention_has_dropped_get_them_back_at_a_restart() {
     let (_dir, mut log) = open();
     (log.store.config.snapshot_after_bytes, log.store.config.retention_bytes) = (1, 1);
     for epoch in 2..5 {
@@ -83,7 +83,11 @@ fn records_whose_epochs_retention_has_dropped_are_not_served_after_a_restart() {
         let written = log.due_snapshot(NOW).unwrap().run();
         log.snapshot_ended(written, NOW).map(Shortening::run).transpose().unwrap();
     }
+    assert!(log.start().end_offset > Offset::ZERO);
     let config = log.store.config.clone();
     log.close().unwrap();
-    assert!(VoterLog::open(config, NOW, None).unwrap().start().end_offset > Offset::ZERO);
+    let log = VoterLog::open(config, NOW, None).unwrap();
+    assert_eq!(log.start().end_offset, Offset::ZERO);
+    let ends = Vec::from_iter(log.epoch_ends().iter().map(|end| (end.epoch.0, end.offset.0)));
+    assert_eq!(ends, [(1, 1), (2, 2), (3, 3), (4, 4)]);
 }
