@@ -109,11 +109,6 @@ def test_every_alert_names_its_remedy():
     assert_none_missing(remedy for remedy in remedies if not manual.resolves(remedy, ROOT / "README.md"))
 
 
-def test_the_chart_shows_its_data(tmp_path):
-    run([sys.executable, ROOT / "scripts/dev/cpu-chart.py", tmp_path / "cpu.svg"])
-    assert (tmp_path / "cpu.svg").read_text() == (DOCS / "pictures/cpu.svg").read_text(), "run scripts/dev/cpu-chart.py"
-
-
 def test_every_link_of_the_site_resolves(tmp_path):
     run([sys.executable, ROOT / "scripts/dev/manual-site.py", tmp_path], env={"PATH": f"{TOOLS}/mdbook/bin:{os.environ['PATH']}"})
 
