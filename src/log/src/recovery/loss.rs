@@ -63,7 +63,7 @@ impl Expected {
         let orphan = found.orphaned_indexes.range(known.log_start..).next().copied();
         let is_empty = found.segments.values().all(|segment| segment.size == 0);
         let last_deleted = found.deleted_segments.range(..first).next_back().map(|(base, _)| base);
-        // DeleteRecords may have put the start inside the segment of these indexes.
+        // After DeleteRecords the log start offset can be inside the missing segment.
         let has_lost_first = found.orphaned_indexes.range(..first.min(known.log_start)).next_back() > last_deleted;
         let may_start_later = config.compact || is_empty || last_deleted.is_some();
         // A tiered log starts before its first segment.

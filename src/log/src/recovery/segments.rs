@@ -55,7 +55,7 @@ pub(super) fn load_segments(
     let (mut has_doubtful_gap, mut last_gap_after) = (false, None);
     while let Some((base, found)) = loader.rest.pop_first() {
         let is_compacted = log.config.compact || log.cleaned > Some(base);
-        // No reader could tell a lost end from the work of compaction.
+        // Checked here, because to a reader a truncated segment looks compacted.
         let is_short =
             is_compacted && log.can_be_repaired && loader.next_base().is_some() && lacks_end(&log.dir, base, &found)?;
         if !is_short && let Some(segment) = loader.trusted(base, &found, now)? {
@@ -80,7 +80,7 @@ pub(super) fn load_segments(
         if has_gap && !recovery.is_unflushed(loader.next_base()) {
             let is_hole = is_short || checked.cut.is_some();
             has_hole |= is_hole;
-            // Without it the repair would take the gap for compaction.
+            // Without a placeholder the repair would take the gap for compaction.
             if is_hole && end > base && log.can_be_repaired && (is_compacted || checked.looks_compacted) {
                 loader.rest.insert(end, create_placeholder(&log.dir, end, found.mtime_ms)?);
             }

@@ -23,7 +23,7 @@ struct Entry {
     /// An import can give the id of a deleted schema to another.
     stored: Arc<StoredSchema>,
     parsed: Arc<Schema>,
-    /// What it counts as in its generation.
+    /// Its weight against [`GENERATION_BYTES_MAX`].
     bytes: usize,
     _charge: Charge,
 }
