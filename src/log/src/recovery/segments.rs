@@ -4,7 +4,7 @@
 //! it, damage leaves a hole and the later batches stay. Only a torn end is deleted; all else that goes is kept as a stray log.
 
 use super::found::FoundSegment;
-use super::loss::create_placeholder;
+use super::loss::{create_placeholder, mark_damaged};
 use super::rebuild::{Checked, Cut, check_segment, lacks_end, load_active};
 use super::recover::{Recovery, UnrecoveredLog};
 use crate::appending::write::write_index_tails;
@@ -66,24 +66,28 @@ pub(super) fn load_segments(
         let is_end_known = |end| is_compacted || end <= loader.next_base().unwrap_or(recovery.recovery_point);
         let mut checked =
             check_segment(&log.dir, (base, found.size), &log.config, epochs, &is_end_known, now, progress)?;
-        if let Some(cut) = &checked.cut {
-            loader.cut(&checked, cut)?;
-        }
-        write_index_tails(&mut checked.segment, &log.dir)?;
+        let disposal = checked.cut.as_ref().map(|cut| loader.prepare_cut(&checked, cut)).transpose()?;
         let end = checked.segment.written.next;
         let has_gap = loader.next_base().is_some_and(|next| next > end);
+        let is_gap_flushed = has_gap && !recovery.is_unflushed(loader.next_base());
+        let is_hole = is_gap_flushed && (is_short || checked.cut.is_some());
+        // The cut and the new indexes remove the evidence of the hole, so it is recorded first.
+        if is_hole && log.can_be_repaired {
+            mark_damaged(&log.dir)?;
+            // Without a placeholder the repair would take the gap for compaction.
+            if end > base && (is_compacted || checked.looks_compacted) {
+                loader.rest.insert(end, create_placeholder(&log.dir, end, found.mtime_ms)?);
+            }
+        }
+        disposal.map_or(Ok(()), |disposal| loader.cut(&checked.segment, disposal))?;
+        write_index_tails(&mut checked.segment, &log.dir)?;
         last_gap_after = last_gap_after.filter(|_| checked.segment.written.size == 0);
         segments.push_back(checked.segment);
         // Compaction works from the start of a log, so its traces explain all earlier gaps.
         gap_after = gap_after.filter(|_| !checked.looks_compacted);
         has_doubtful_gap &= !checked.looks_compacted;
-        if has_gap && !recovery.is_unflushed(loader.next_base()) {
-            let is_hole = is_short || checked.cut.is_some();
+        if is_gap_flushed {
             has_hole |= is_hole;
-            // Without a placeholder the repair would take the gap for compaction.
-            if is_hole && end > base && log.can_be_repaired && (is_compacted || checked.looks_compacted) {
-                loader.rest.insert(end, create_placeholder(&log.dir, end, found.mtime_ms)?);
-            }
         } else if has_gap && (checked.cut.is_some() || loader.rules_out_compaction()) {
             break;
         } else if has_gap && !is_compacted && !checked.looks_compacted {
@@ -130,7 +134,17 @@ impl Loader<'_> {
     }
 
     /// Ends a segment before its first damaged batch.
-    fn cut(&mut self, Checked { segment, has_transactions, .. }: &Checked, Cut { bytes, why }: &Cut) -> io::Result<()> {
+    fn cut(&mut self, segment: &Segment, disposal: Disposal) -> io::Result<()> {
+        let remover = match disposal {
+            Disposal::Keep(_) => &mut self.kept,
+            Disposal::Delete(_) => &mut Remover::new(&self.log.dir, &self.log.partition, disposal),
+        };
+        remover.cut_segment(segment.base, u64::from(segment.written.size), segment.written.next)
+    }
+
+    /// Saves the flushed batches after the damage, and decides whether the bytes to cut may be deleted.
+    fn prepare_cut(&mut self, checked: &Checked, Cut { bytes, why }: &Cut) -> io::Result<Disposal> {
+        let Checked { segment, has_transactions, .. } = checked;
         let (UnrecoveredLog { dir, partition, .. }, base) = (self.log, segment.base);
         let (position, offset) = (u64::from(segment.written.size), segment.written.next);
         let file = File::open(&segment.path(dir), OpenMode::Read)?;
@@ -153,7 +167,7 @@ impl Loader<'_> {
             );
             self.kept.keep_bytes(&file, position..first.bytes.start, offset)?;
             self.split(&file, base, &first)?;
-            return Remover::new(dir, partition, Disposal::Delete(Reason::Copied)).cut_segment(base, position, offset);
+            return Ok(Disposal::Delete(Reason::Copied));
         }
         if is_torn && *why == Unsound::Zeros {
             tracing::info!(
@@ -166,8 +180,7 @@ impl Loader<'_> {
                 "recovery truncated {bytes} bytes from segment {base}, which now ends at offset {offset}: {why}"
             );
         }
-        let torn = &mut Remover::new(dir, partition, Disposal::Delete(Reason::TornEnd));
-        if is_torn { torn } else { &mut self.kept }.cut_segment(base, position, offset)
+        Ok(if is_torn { Disposal::Delete(Reason::TornEnd) } else { Disposal::Keep(Cause::Damage) })
     }
 
     /// Copies segment `base` from `first` on to a new segment, which is loaded next.

@@ -336,3 +336,26 @@ fn the_calls_without_a_reason_refuse_records() {
     assert!(disk::rename(&first, &second).is_err() && disk::rename(&first, &first.with_extension("deleted")).is_err());
     assert_eq!(intact_in(&path), Vec::from_iter(0..BATCHES));
 }
+
+#[test]
+fn recovery_keeps_the_evidence_of_a_hole_until_it_has_recorded_the_hole() {
+    for compact in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let log = filled(dir.path());
+        flip(dir.path(), PER_SEGMENT - 1, batch_len() - 1, 0);
+        disk::delete_indexes(log.dir(), Offset::ZERO).unwrap();
+        let recover = || {
+            let config = LogConfig { compact, ..LogConfig::default() };
+            let mut found = crate::UnrecoveredLog::open(log.dir().into(), log.partition().clone(), config).unwrap();
+            found.can_be_repaired = true;
+            found.recover(Recovery { recovery_point: Offset(BATCHES), ..CLEAN }, now())
+        };
+        // Makes the first start fail where it creates the marker.
+        let obstacle = log.dir().join(crate::recovery::loss::DAMAGE_MARKER);
+        fs::create_dir(&obstacle).unwrap();
+        assert!(recover().is_err());
+        fs::remove_dir(&obstacle).unwrap();
+        assert!(recover().unwrap().is_damaged(), "compact: {compact}");
+        assert_eq!(FileKind::Log.path(log.dir(), Offset(PER_SEGMENT - 1)).exists(), compact);
+    }
+}
