@@ -100,8 +100,9 @@ fn counts(table: &str) -> String {
     for row in table.lines() {
         let numbers: Vec<f64> = row.split_whitespace().map_while(|word| word.parse().ok()).collect();
         if let [shards, load, cores, _, _, hops, wake_ups, messages, _] = numbers[..] {
+            let rate = if row.ends_with("at the full rate") { " at the full rate" } else { "" };
             for (name, value) in [("cores", cores), ("hops", hops), ("wake-ups", wake_ups), ("messages", messages)] {
-                lines += &format!("corelog\t{load} of {shards}: {name}\t{value}\n");
+                lines += &format!("corelog\t{load} of {shards}{rate}: {name}\t{value}\n");
             }
         }
     }

@@ -48,7 +48,7 @@ impl<T> Future for Task<T> {
     }
 }
 
-/// Starts a task on the calling core.
+/// Starts a task on the calling core. It is polled before this returns, unless the caller is a background task.
 pub fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
     spawn_boxed(type_name_of_val(&future), Box::pin(future), false)
 }

@@ -1,4 +1,4 @@
-//! The CPU time of simulated cores. It decides their load, but delays nothing.
+//! The CPU time of simulated cores. It decides their load.
 
 use corelog_base::Instant;
 use std::time::Duration;
@@ -14,6 +14,8 @@ pub struct CpuCosts {
     pub wake_up: Duration,
     /// Work that would end later than this from now is not counted. So a saturated core shows a load of 1, not its demand.
     pub backlog_max: Duration,
+    /// A core's next turn begins when its work is done. Otherwise it begins after a random delay, whatever the work.
+    pub delays_turns: bool,
 }
 
 /// What a core has done since it started.
@@ -31,7 +33,7 @@ pub struct CoreCounts {
 #[derive(Default)]
 pub(super) struct CpuClock {
     charged: Duration,
-    busy_until: Instant,
+    pub(super) busy_until: Instant,
 }
 
 impl CpuClock {

@@ -63,6 +63,15 @@ impl Core {
         self.cpu.used(world().now.get())
     }
 
+    /// When a turn that is due now can begin, if the core has to finish earlier work first.
+    fn postpone_turn(&mut self) -> Option<Instant> {
+        let is_delayed = world().cpu_costs.get().delays_turns && !self.siblings.is_empty();
+        (is_delayed && self.cpu.is_busy(world().now.get())).then(|| {
+            self.is_drained = false;
+            self.cpu.busy_until
+        })
+    }
+
     fn begin_turn(&mut self) {
         self.has_turn = false;
         if self.is_drained && !self.cpu.is_busy(world().now.get()) {
@@ -115,6 +124,7 @@ impl Executor {
         core.runnable.push_back(task);
         if !std::mem::replace(&mut core.has_turn, true) {
             let delay = match super::random(TURNS_PER_HICCUP) {
+                _ if world().cpu_costs.get().delays_turns => Duration::ZERO,
                 0 => world().latency(TURN_LATENCY),
                 _ => super::random_duration(TURN_LATENCY),
             };
@@ -159,6 +169,10 @@ fn turn(core: usize) {
     let process = executor.borrow().cores[core].process;
     if let Some(thaw) = process.frozen_until() {
         return executor.borrow_mut().schedule(thaw.plus(super::random_duration(TURN_LATENCY)), Event::Turn(core));
+    }
+    let postponed = executor.borrow_mut().cores[core].postpone_turn();
+    if let Some(at) = postponed {
+        return executor.borrow_mut().schedule(at, Event::Turn(core));
     }
     executor.borrow_mut().cores[core].begin_turn();
     let runnable = executor.borrow().cores[core].runnable.len();

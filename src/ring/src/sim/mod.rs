@@ -144,7 +144,7 @@ pub fn set_hiccups(hiccups: Hiccups) {
     world().hiccups.set(hiccups);
 }
 
-/// Sets the CPU time that cores count from now on. It decides their load, but delays nothing.
+/// Sets the CPU time that cores count from now on.
 pub fn set_cpu_costs(costs: CpuCosts) {
     world().cpu_costs.set(costs);
 }

@@ -143,15 +143,16 @@ impl WatchId {
             let owner = Rc::downgrade(owner);
             Watch::new(move || {
                 if let Some(owner) = owner.upgrade() {
-                    // In a task, so that all partitions that change in this turn share one message.
-                    runtime::spawn(async move { self.report(&owner) }).detach();
+                    runtime::spawn(self.report(owner)).detach();
                 }
             })
         };
         owner.waits.fetch_watches.of_other_cores.borrow_mut().entry(self).or_insert_with(new).clone()
     }
 
-    fn report(self, owner: &Shard) {
+    async fn report(self, owner: Rc<Shard>) {
+        // A new task is polled at once. All partitions that change in this turn should share one message.
+        runtime::let_others_run().await;
         let slots = owner.waits.fetch_watches.of_other_cores.borrow().get(&self).map(|watch| watch.take_changed());
         let Some(mut slots) = slots else { return };
         owner.post(self.0, move |home| {

@@ -2,12 +2,13 @@
 
 use crate::node::{Node, PORT};
 use crate::wire::{Connection, status};
+use corelog::base::local::join_all;
 use corelog::base::{Instant, Offset, Uuid};
 use corelog::protocol::Records;
 use corelog::protocol::messages::*;
 use corelog::record::{self, BatchBuilder};
 use corelog::ring::runtime::{self, Task};
-use corelog::ring::{clock, net};
+use corelog::ring::{clock, net, sim};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -25,10 +26,13 @@ const PARTITIONS_PER_TURN: usize = PARTITIONS / PRODUCERS;
 const OVERLAP: usize = 2;
 pub const PARTITIONS_PER_REQUEST: usize = (PARTITIONS_PER_TURN + OVERLAP) / 2;
 pub const BATCHES_PER_SECOND: f64 = (PRODUCERS * 2 * PARTITIONS_PER_REQUEST) as f64 / ROUND.as_secs_f64();
+/// The default of `linger.ms`.
+const LINGER: Duration = Duration::from_millis(5);
 const ACKS_ALL: i16 = -1;
 const TIMEOUT_MS: i32 = 5000;
 
 pub struct Clients {
+    topic_id: Uuid,
     progress: Rc<Progress>,
     producers: Vec<Task<()>>,
     _consumer: Task<()>,
@@ -69,26 +73,42 @@ impl Clients {
         let [acknowledged, consumed] = [[0; PARTITIONS]; 2].map(RefCell::new);
         let progress = Rc::new(Progress { is_stopping: Cell::new(false), acknowledged, consumed });
         let consumer = runtime::spawn(consume(connect(node).await, topic_id, progress.clone()));
-        let (start, mut producers) = (clock::mono().plus(ROUND), Vec::new());
+        let mut clients = Self { topic_id, progress, producers: Vec::new(), _consumer: consumer };
+        clients.start_producers(node).await;
+        clients
+    }
+
+    pub async fn start_producers(&mut self, node: &Node) {
+        let start = clock::mono().plus(ROUND);
         for index in 0..PRODUCERS {
-            producers.push(runtime::spawn(produce(connect(node).await, topic_id, index, start, progress.clone())));
+            let producer = produce(connect(node).await, self.topic_id, index, start, self.progress.clone());
+            self.producers.push(runtime::spawn(producer));
         }
-        Self { progress, producers, _consumer: consumer }
+    }
+
+    /// As many producers of keyed records as this rate takes. They have all begun when this returns.
+    pub async fn start_keyed_producers(&mut self, node: &Node, batches_per_second: f64) {
+        let count = (batches_per_second / PARTITIONS_PER_REQUEST as f64 * LINGER.as_secs_f64()) as usize;
+        for connection in join_all((0..count).map(|_| Box::pin(connect(node))).collect()).await {
+            self.producers.push(runtime::spawn(produce_keyed(connection, self.topic_id, self.progress.clone())));
+        }
+        runtime::sleep(LINGER).await;
     }
 
     /// Stops the producers, and checks that the consumer gets all their records.
-    pub async fn finish(self) {
+    pub async fn stop_producers(&mut self) {
         self.progress.is_stopping.set(true);
-        for producer in self.producers {
+        for producer in self.producers.drain(..) {
             producer.await;
         }
+        self.progress.is_stopping.set(false);
         runtime::sleep(ROUND).await;
         assert_eq!(self.progress.consumed, self.progress.acknowledged, "the consumer has not read all records");
     }
 }
 
 async fn produce(mut connection: Connection, topic_id: Uuid, index: usize, start: Instant, progress: Rc<Progress>) {
-    let mut last_offsets = [-1; PARTITIONS];
+    let mut last_offsets = progress.acknowledged.borrow().map(|end| end - 1);
     for round in (0..).take_while(|_| !progress.is_stopping.get()) {
         runtime::sleep_until(start.plus(ROUND * round + TURN * index as u32)).await;
         let first = index * PARTITIONS_PER_TURN;
@@ -108,6 +128,22 @@ async fn produce(mut connection: Connection, topic_id: Uuid, index: usize, start
                 last_offsets[partition] = result.base_offset;
                 progress.acknowledged.borrow_mut()[partition] = result.base_offset + 1;
             }
+        }
+    }
+}
+
+async fn produce_keyed(mut connection: Connection, topic_id: Uuid, progress: Rc<Progress>) {
+    let start = clock::mono().plus(sim::random_duration(LINGER));
+    for round in (0..).take_while(|_| !progress.is_stopping.get()) {
+        runtime::sleep_until(start.plus(LINGER * round)).await;
+        let mut partitions = BTreeSet::new();
+        while partitions.len() < PARTITIONS_PER_REQUEST {
+            partitions.insert(sim::random(PARTITIONS as u64) as usize);
+        }
+        let response = connection.exchange(&produce_request(topic_id, partitions.into_iter())).await;
+        for result in response.expect("a response").responses.remove(0).partition_responses {
+            assert_eq!(status(result.error_code), Ok(()), "producing to partition {}", result.index);
+            progress.acknowledged.borrow_mut()[result.index as usize] += 1;
         }
     }
 }

@@ -16,6 +16,10 @@ use std::time::Duration;
 
 const POLL_COST: Duration = Duration::from_micros(2);
 const WAKE_UP_COST: Duration = Duration::from_micros(10);
+/// What a small write takes on a real machine.
+const WRITE_COST: Duration = Duration::from_micros(5);
+/// Too short for the balancer to act, and so the placement is that of the lower rate.
+const FULL_RATE_FOR: Duration = Duration::from_millis(20);
 /// Loads are the CPUs that the writes need.
 const LIGHT_LOAD: f64 = 0.1;
 const MEDIUM_LOADS: [f64; 2] = [2.0, 16.0];
@@ -55,16 +59,17 @@ async fn simulate(shards: usize) -> Report {
     node.start();
     let topic_id = clients::create_topic(&node).await;
     let probe = Probe::attach(&node, topic_id).await;
-    let clients = Clients::start(&node, topic_id).await;
+    let mut clients = Clients::start(&node, topic_id).await;
     let peak = PEAK_LOAD_PER_SHARD * shards as f64;
     let mut rows = vec![hold(&probe, Level::Light, LIGHT_LOAD, GATHER_WITHIN).await];
     for load in MEDIUM_LOADS.into_iter().filter(|load| *load < peak) {
         rows.push(hold(&probe, Level::Medium, load, COOL_DOWN + WARM_UP).await);
+        rows.push(at_full_rate(&node, &probe, &mut clients, load).await);
     }
     rows.push(hold(&probe, Level::Light, LIGHT_LOAD, COOL_DOWN + GATHER_WITHIN).await);
     let step = step_to(&probe, peak).await;
     rows.push(hold(&probe, Level::Peak, peak, WARM_UP).await);
-    clients.finish().await;
+    clients.stop_producers().await;
     Report { shards, rows, step }
 }
 
@@ -74,13 +79,36 @@ fn set_load(load: f64) {
     let write = Duration::from_secs_f64(load / BATCHES_PER_SECOND);
     // Enough for what one turn of a producer brings to a core that is not saturated.
     let backlog_max = clients::TURN + write * 3;
-    sim::set_cpu_costs(sim::CpuCosts { poll: POLL_COST, write, wake_up: WAKE_UP_COST, backlog_max });
+    sim::set_cpu_costs(sim::CpuCosts {
+        poll: POLL_COST,
+        write,
+        wake_up: WAKE_UP_COST,
+        backlog_max,
+        delays_turns: false,
+    });
 }
 
 async fn hold(probe: &Probe, level: Level, load: f64, warm_up: Duration) -> Row {
     set_load(load);
     runtime::sleep(warm_up).await;
-    let rates = probe.measure(MEASURE_FOR).await;
+    measure(probe, level, load, MEASURE_FOR).await
+}
+
+/// The same load from cheap writes at a high rate, where a core may find several requests in one turn.
+async fn at_full_rate(node: &Node, probe: &Probe, clients: &mut Clients, load: f64) -> Row {
+    clients.stop_producers().await;
+    let (poll, write, wake_up) = (POLL_COST, WRITE_COST, WAKE_UP_COST);
+    sim::set_cpu_costs(sim::CpuCosts { poll, write, wake_up, backlog_max: Duration::MAX, delays_turns: true });
+    clients.start_keyed_producers(node, load / WRITE_COST.as_secs_f64()).await;
+    let row = measure(probe, Level::FullRate, load, FULL_RATE_FOR).await;
+    clients.stop_producers().await;
+    set_load(load);
+    clients.start_producers(node).await;
+    row
+}
+
+async fn measure(probe: &Probe, level: Level, load: f64, duration: Duration) -> Row {
+    let rates = probe.measure(duration).await;
     Row { level, load, cores: probe.cores_in_use(), connection_cores: probe.cores_with_connections(), rates }
 }
 

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 /// The cores' reports to the balancer are hops too.
 const LIGHT_HOPS_PER_REQUEST_MAX: f64 = 0.05;
+/// One to the owner, and one that tells the consumer of all partitions that changed there.
+const HOPS_PER_CORE_MAX: f64 = 2.0;
 /// Eight partitions get two batches per round. Noise may make their cores correct an imbalance late, once each.
 const PARTITIONS_MOVED_MAX: u64 = 8;
 const STEP_MAX: Duration = Duration::from_secs(1);
@@ -14,6 +16,7 @@ const STEP_MAX: Duration = Duration::from_secs(1);
 pub enum Level {
     Light,
     Medium,
+    FullRate,
     Peak,
 }
 
@@ -47,15 +50,16 @@ pub fn print_header() {
 
 impl Report {
     pub fn print(&self) {
-        for Row { load, cores, connection_cores, rates, .. } in &self.rows {
+        for Row { level, load, cores, connection_cores, rates } in &self.rows {
             println!(
-                "{:6} {load:6.1} {cores:13} {connection_cores:17} {:13.2} {:6.2} {:9.2} {:9.2} {:17}",
+                "{:6} {load:6.1} {cores:13} {connection_cores:17} {:13.2} {:6.2} {:9.2} {:9.2} {:17}{}",
                 self.shards,
                 rates.load_max,
                 rates.hops_per_request,
                 rates.wake_ups_per_request,
                 rates.messages_per_request,
-                rates.partitions_moved
+                rates.partitions_moved,
+                if *level == Level::FullRate { " at the full rate" } else { "" }
             );
         }
         println!("{:6} the step from light load to the peak took {} ms", self.shards, self.step.as_millis());
@@ -67,6 +71,9 @@ impl Report {
             let mut fail = |why: String| failures.push(format!("{shards} shards at a load of {load:.1}: {why}"));
             if *level == Level::Light && rates.hops_per_request > LIGHT_HOPS_PER_REQUEST_MAX {
                 fail(format!("{:.2} hops per request", rates.hops_per_request));
+            }
+            if rates.hops_per_request > HOPS_PER_CORE_MAX * *cores as f64 {
+                fail(format!("{:.2} hops per request for {cores} cores", rates.hops_per_request));
             }
             if *level == Level::Peak && *cores < shards {
                 fail(format!("only {cores} cores are in use"));
