@@ -27,4 +27,4 @@ pub use kernel_tls::{Cipher, KernelTls, SendKey};
 pub use large::LargeFrame;
 pub use listener::{Listener, ListenerOptions, Reservation, reserve, reserve_beside, resolve, try_reserve};
 pub use stream::{Detached, Stream};
-pub use transmit::{FetchPath, FileChunks};
+pub use transmit::{FetchPath, FileChunks, SENT_PER_TURN_BYTES};

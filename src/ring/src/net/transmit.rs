@@ -50,7 +50,10 @@ impl FetchPath {
 const COPIED_BYTES_MAX: u32 = 20 << 10;
 /// Ranges below this are copied: the calls cost more than the bytes.
 const SENDFILE_BYTES_MIN: u64 = 8 << 10;
-/// Bytes sent between two chances for the other tasks of the core.
+/// A response lets the core's other tasks run after so many bytes. A producer gets as much per turn, so with less, consumers
+/// would fall behind on a saturated core.
+pub const SENT_PER_TURN_BYTES: usize = 1 << 20;
+/// Bytes of one call.
 const CHUNK_BYTES: usize = ahead::CHUNK_BYTES;
 
 /// How long pages that were seen in the page cache are believed to be there still.
@@ -152,7 +155,7 @@ impl Stream {
     }
 
     async fn send_file_pages(&self, file: &File, mut position: u64, mut left: u64) -> io::Result<()> {
-        let mut seen = Seen::default();
+        let (mut seen, mut since_yield) = (Seen::default(), 0);
         while left > 0 {
             let Some(chunk) = seen.resident(file, position, left).await else {
                 let chunk = left.min(CHUNK_BYTES as u64) as usize;
@@ -171,7 +174,9 @@ impl Stream {
                 Ok(sent) => {
                     position += sent as u64;
                     left -= sent as u64;
-                    if left > 0 {
+                    since_yield += sent;
+                    if left > 0 && (sent < chunk || since_yield >= SENT_PER_TURN_BYTES) {
+                        since_yield = 0;
                         yield_now().await;
                     }
                 }

@@ -8,7 +8,7 @@ use crate::tls::{ServerTls, TlsError};
 use bytes::Bytes;
 use corelog_base::local::Lock;
 use corelog_ring::buffer::Buffer;
-use corelog_ring::net::{Detached, FetchPath, FileChunks, KernelTls, LargeFrame, Stream};
+use corelog_ring::net::{Detached, FetchPath, FileChunks, KernelTls, LargeFrame, SENT_PER_TURN_BYTES, Stream};
 use corelog_ring::runtime;
 use futures_lite::future;
 use rustls::ClientConfig;
@@ -248,7 +248,8 @@ impl TlsStream {
             Part::File { len, .. } => FetchPath::Auto.copies(*len),
         };
         let capacity = parts.iter().filter(|part| is_small(part)).map(Part::len).sum::<usize>().min(GATHERED_BYTES_MAX);
-        let (mut gathered, mut writer) = (Buffer::with_capacity(capacity), Writer { tls: self, left: bytes, room: 0 });
+        let (mut gathered, mut writer) =
+            (Buffer::with_capacity(capacity), Writer { tls: self, left: bytes, room: 0, since_yield: 0 });
         for part in parts {
             let gathers = is_small(&part);
             if !gathers || gathered.len() + part.len() > capacity {
@@ -331,6 +332,7 @@ struct Writer<'a> {
     left: usize,
     /// The plaintext that the present buffer still takes.
     room: usize,
+    since_yield: usize,
 }
 
 impl Writer<'_> {
@@ -347,6 +349,7 @@ impl Writer<'_> {
             self.tls.session()?.write(Message::Data(piece))?;
             self.room = self.room.saturating_sub(piece.len() + Self::PIECE_COST_BYTES);
             self.left = self.left.saturating_sub(piece.len());
+            self.since_yield += piece.len();
         }
         Ok(())
     }
@@ -358,6 +361,9 @@ impl Writer<'_> {
     async fn next_buffer(&mut self) -> io::Result<()> {
         if self.tls.session()?.has_records() {
             self.tls.flush().await?;
+        }
+        if self.since_yield >= SENT_PER_TURN_BYTES {
+            self.since_yield = 0;
             runtime::yield_now().await;
         }
         // A piece that is not gathered is larger than its cost by far.

@@ -4,7 +4,7 @@
 use crate::api::{Part, Response, ResponseHeader};
 use bytes::{BufMut, Bytes};
 use corelog_ring::buffer::Buffer;
-use corelog_ring::net::{FetchPath, Stream};
+use corelog_ring::net::{FetchPath, SENT_PER_TURN_BYTES, Stream};
 use corelog_ring::runtime;
 use corelog_security::transport::Transport;
 use std::io;
@@ -15,8 +15,6 @@ const COPIED_TOGETHER_BYTES_MAX: usize = 2048;
 const GATHERED_BYTES_MAX: usize = 128 << 10;
 /// Up to this size, a part shares a packet with the bytes before it. Larger ones measured cheaper when they start a packet.
 const SHARED_PACKET_BYTES_MAX: usize = 128 << 10;
-/// A response of many parts lets the other tasks of the core run after so many bytes.
-const YIELD_AFTER_BYTES: usize = 256 << 10;
 
 /// The answers that leave together, in order.
 #[derive(Default)]
@@ -123,7 +121,7 @@ async fn send_parts(stream: &Stream, parts: Vec<Part>, path: FetchPath) -> io::R
     let mut gathered = Buffer::with_capacity(capacity);
     let mut since_yield = 0;
     for part in parts {
-        if since_yield >= YIELD_AFTER_BYTES {
+        if since_yield >= SENT_PER_TURN_BYTES {
             since_yield = 0;
             runtime::let_others_run().await;
         }
