@@ -98,33 +98,6 @@ pub fn written_back_bytes() -> Option<u64> {
     Some(pages.parse::<u64>().ok()? * 4096)
 }
 
-/// Fills a file and removes it, so that the page cache a run fills at once afterwards is made of pages that the host of
-/// a virtual machine backs already: a first touch costs more than everything that is measured. A host that takes back
-/// free pages does so after two seconds, hence small runs.
-///
-/// What earlier runs left dirty is written first. Otherwise the kernel writes it during whichever run crosses its threshold,
-/// and with brokers in turn that can be the same broker's each time.
-pub fn warm_page_cache(dir: &std::path::Path, bytes: usize) -> io::Result<()> {
-    nix::unistd::syncfs(fs::File::open(dir)?)?;
-    unlinked_file(dir, bytes).map(drop)
-}
-
-/// The rate at which the disk takes one large file.
-pub fn disk_bytes_per_second(dir: &std::path::Path) -> io::Result<f64> {
-    const BYTES: usize = 256 << 20;
-    nix::unistd::syncfs(fs::File::open(dir)?)?;
-    let (file, began) = (unlinked_file(dir, BYTES)?, std::time::Instant::now());
-    file.sync_data().map(|()| BYTES as f64 / began.elapsed().as_secs_f64())
-}
-
-fn unlinked_file(dir: &std::path::Path, bytes: usize) -> io::Result<fs::File> {
-    let path = dir.join(format!("bench-warm-{}", std::process::id()));
-    let mut file = fs::File::create(&path)?;
-    fs::remove_file(&path)?;
-    let block = vec![1_u8; 1 << 20];
-    (0..bytes >> 20).try_for_each(|_| io::Write::write_all(&mut file, &block)).map(|()| file)
-}
-
 /// The middle one.
 pub fn median(values: &mut [f64]) -> f64 {
     values.sort_by(f64::total_cmp);

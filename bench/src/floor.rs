@@ -3,6 +3,7 @@
 use crate::child::{Kind, ServeArgs, Server};
 use crate::cpu;
 use crate::load::{self, Frames, Length, Load, Outcome, Replies};
+use crate::page_cache;
 use crate::target::{Gauge, Meter, Used};
 use std::io;
 use std::path::PathBuf;
@@ -107,7 +108,7 @@ impl Floor {
             length: self.length,
             rate: self.rate,
         };
-        cpu::warm_page_cache(dir, self.written_bytes() as usize)?;
+        page_cache::warm(dir, self.written_bytes() as usize)?;
         let outcome = load.run(&meter)?;
         let used = meter.end()?;
         let bytes = outcome.replies * self.size as u64;

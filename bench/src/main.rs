@@ -22,6 +22,7 @@ mod leaders;
 mod load;
 mod node;
 mod nodes;
+mod page_cache;
 mod payload;
 mod progress;
 mod ratios;
@@ -100,9 +101,20 @@ fn raise_files() -> io::Result<()> {
     Ok(setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?)
 }
 
+/// Otherwise a consumer that falls behind takes page faults for each large response, and falls further behind.
+fn keep_freed_memory() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: takes plain numbers.
+    unsafe {
+        libc::mallopt(libc::M_MMAP_MAX, 0);
+        libc::mallopt(libc::M_TOP_PAD, 64 << 20);
+    }
+}
+
 fn main() {
     // Before anybody pins this process.
     let _ = cpu::allowed();
+    keep_freed_memory();
     let outcome = raise_files().and_then(|()| match Args::parse().command {
         Command::Workload(workload) => campaign::one_workload(&workload, std::env::args().skip(1).collect()),
         Command::Campaign(args) => campaign::run(&args),

@@ -5,6 +5,7 @@ use crate::child::Kind as FloorKind;
 use crate::cpu;
 use crate::floor::Floor;
 use crate::load::on_last_core;
+use crate::page_cache;
 use crate::schedule::Share;
 use crate::server::{Kind, Server, Setup};
 use crate::start;
@@ -89,7 +90,7 @@ fn per(work: &dyn Work, run: &crate::floor::FloorRun) -> f64 {
 fn broker(binary: &Path, dir: &Path, work: &dyn Work) -> io::Result<f64> {
     let setup = Setup { cores: Some(1), ..Setup::default() };
     let server = Server::start_in(&Kind::Corelog(binary.to_owned()), dir, &setup)?;
-    cpu::warm_page_cache(dir, work.written_bytes() as usize * 3 / 2)?;
+    page_cache::warm(dir, work.written_bytes() as usize * 3 / 2)?;
     let target = server.target();
     let ground = work.prepare(&target)?;
     let meter = Meter::new(&target.gauge);

@@ -11,6 +11,7 @@ use super::table;
 use crate::child;
 use crate::how::Once;
 use crate::load::Gate;
+use crate::page_cache;
 use crate::progress::Progress;
 use crate::schedule::Share;
 use crate::syscalls::Counter;
@@ -270,8 +271,7 @@ fn run_once(
     count_syscalls: bool,
 ) -> io::Result<Sample> {
     let name = contender.name().to_owned();
-    let warm_page_cache =
-        || cpu::warm_page_cache(&once.servers.dir, (work.written_bytes() as usize * 3 / 2).min(4 << 30));
+    let warm_page_cache = || page_cache::warm(&once.servers.dir, (work.written_bytes() as usize * 3 / 2).min(4 << 30));
     let measure = |target: &Target, ground: &Ground| {
         let meter = Meter::new(&target.gauge);
         let counter = count_syscalls.then(|| Counter::attach(target.gauge.pid(), &meter));

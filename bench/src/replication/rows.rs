@@ -5,6 +5,7 @@ use super::producer::Producer;
 use super::{Args, Figures};
 use crate::load::{Frames, Length, Load, Replies, ms};
 use crate::nodes::{run_to_end, wait_until};
+use crate::page_cache;
 use crate::server::Kind;
 use crate::workload::{NoGate, pause};
 use crate::{cpu, kafka};
@@ -65,7 +66,7 @@ pub fn cpu(cluster: &Cluster, args: &Args, figures: &mut Figures) -> io::Result<
         let gb = (batch_count(args, &batch) * batch.len() as u64) as f64 / 1e9;
         let run = |replicas: &[i32]| {
             let topic = cluster.create_topic(&vec![replicas.to_vec(); PARTITIONS])?;
-            cpu::warm_page_cache(&args.dir, (args.mb as usize * replicas.len()) << 20)?;
+            page_cache::warm(&args.dir, (args.mb as usize * replicas.len()) << 20)?;
             let used = cluster.cpu_during(|| {
                 fill(cluster, args, &topic, PARTITIONS, &batch)?;
                 if replicas.len() == 1 { read(cluster, args, &topic, &batch, records) } else { Ok(()) }
@@ -94,7 +95,7 @@ pub fn throughput(cluster: &Cluster, args: &Args, figures: &mut Figures) -> io::
         let frames = |_| Ok(Frames::same(kafka::produce(&topic, 0, -1, batch.clone())?));
         // The first batches wait for the followers to find the topic.
         send(cluster, 1, 5, kafka::produced_error, &frames)?;
-        cpu::warm_page_cache(&args.dir, (args.mb as usize * BROKERS.len()) << 20)?;
+        page_cache::warm(&args.dir, (args.mb as usize * BROKERS.len()) << 20)?;
         let (count, began) = (batch_count(args, &batch), Instant::now());
         send(cluster, 16, count, kafka::produced_error, &frames)?;
         let mb_per_second = (count * batch.len() as u64) as f64 / 1e6 / began.elapsed().as_secs_f64();
@@ -135,7 +136,7 @@ pub fn catch_up(cluster: &Cluster, args: &Args, figures: &mut Figures) -> io::Re
         let producer =
             Producer { addresses: cluster.nodes.addresses.clone(), topic: &topic, interval: Duration::from_millis(4) };
         let before = ms(&producer.during(|| pause(args.duration()))?.latency, 99.0);
-        cpu::warm_page_cache(&args.dir, (args.mb as usize) << 20)?;
+        page_cache::warm(&args.dir, (args.mb as usize) << 20)?;
         let (began, resident) = (Instant::now(), cluster.resident_mb()?);
         let mut peak = resident;
         let observed = producer.during(|| {

@@ -4,6 +4,7 @@ use super::cluster::{BROKERS, Cluster};
 use super::{Args, Figures};
 use crate::child;
 use crate::load::ms;
+use crate::page_cache;
 use crate::schedule::Share;
 use crate::server::Kind;
 use crate::target::{Meter, Target};
@@ -68,7 +69,7 @@ fn on_floor(args: &Args, workload: &Workload, partitions: u32) -> io::Result<Cos
 }
 
 fn run(args: &Args, workload: &Workload, on: &Target, ground: &Ground) -> io::Result<Cost> {
-    crate::cpu::warm_page_cache(&args.dir, workload.work().written_bytes() as usize)?;
+    page_cache::warm(&args.dir, workload.work().written_bytes() as usize)?;
     let meter = Meter::new(&on.gauge);
     let (measured, used) = (workload.work().load(on, ground, Share::WHOLE, &meter)?, meter.end()?);
     let cpu_percent = used.without_jit(used.cpu).unwrap_or_default() / measured.seconds * 100.0;

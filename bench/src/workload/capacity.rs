@@ -1,8 +1,8 @@
 //! `capacity`: the highest rate of `steady` at which the end-to-end p99 stays under a limit.
 
+use crate::page_cache;
 use super::steady::{DROPPED, GENERATOR_BUSY, Steady, seconds};
 use super::{Ground, Measured, Unit, Work, overload};
-use crate::cpu;
 use crate::load::{Gate, ms};
 use crate::schedule::Share;
 use crate::target::{Gauge, Meter, Target};
@@ -18,6 +18,7 @@ pub const DISK_AT_LIMIT: &str = "at the limit, % of the disk's rate";
 
 /// The search ends when the passing and the failing rate differ by less than this part.
 const PRECISION: u64 = 10;
+const WARM_BYTES_MAX: u64 = 8 << 30;
 const RATES: std::ops::RangeInclusive<u64> = 100..=10_000_000;
 
 /// Flags of `capacity`. The search begins at `--rate`.
@@ -58,21 +59,22 @@ fn highest_rate(mut rate: u64, mut factor: f64, mut passes: impl FnMut(u64) -> i
 
 /// Runs `steady` on new topics.
 fn trial(steady: &Steady, on: &Target, gate: &dyn Gate, is_watched: bool) -> io::Result<Measured> {
-    let ground = steady.prepare(on)?;
-    let load = || {
-        on.scratch_dir()
-            .map_or(Ok(()), |dir| cpu::warm_page_cache(dir, steady.written_bytes().min(4 << 30) as usize))?;
-        steady.load(on, &ground, Share::WHOLE, gate)
+    let run = || {
+        let ground = steady.prepare(on)?;
+        let load = || steady.load(on, &ground, Share::WHOLE, gate);
+        let measured = if is_watched { overload::watch(on, &ground.topics[0], load) } else { load() };
+        ground.remove(on);
+        measured
     };
-    let measured = if is_watched { overload::watch(on, &ground.topics[0], load) } else { load() };
-    ground.remove(on);
-    measured
+    let Some(dir) = on.scratch_dir() else { return run() };
+    page_cache::warm(dir, (steady.written_bytes() * 3 / 2).min(WARM_BYTES_MAX) as usize)?;
+    page_cache::awaiting_deletion(dir, run)
 }
 
 impl Capacity {
     /// The capacity, and the figures that tell what limits it.
     fn search(&self, on: &Target) -> io::Result<(u64, BTreeMap<String, f64>)> {
-        let disk_rate = on.scratch_dir().map(cpu::disk_bytes_per_second).transpose()?;
+        let disk_rate = on.scratch_dir().map(page_cache::disk_bytes_per_second).transpose()?;
         let mut failures = BTreeMap::new();
         let passes = |rate| {
             let meter = Meter::new(&on.gauge);
