@@ -63,6 +63,12 @@ def test_the_program_is_linked_with_full_relro():
     assert "GNU_RELRO" in headers and "BIND_NOW" in headers
 
 
+def test_the_program_has_the_fastest_aes():
+    # AWS-LC leaves it out when it is optimized for size.
+    has_avx512 = "aes_gcm_encrypt_avx512" in run(["nm", CORELOG]).out
+    assert has_avx512 == (os.uname().machine == "x86_64")
+
+
 def test_the_request_path_is_linked_together():
     symbols = run(["objdump", "--syms", "--section=.text.request_path", CORELOG]).out.split()
     patterns = (ROOT / "scripts/link-order/functions.txt").read_text().splitlines()[1:]
