@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Compares the jars of a release of Apache Kafka with corelog: messages and records, APIs, errors, features, keys and tools' flags.
-#   scripts/dev/compare-kafka.sh 4.4.0    prints each difference that docs/start/DIFFERENCES.md does not name, and fails if there is one
+#   scripts/dev/compare-kafka.sh 4.4.0    prints each difference that docs/reference/DIFFERENCES.md does not name, and fails if there is one
 # CORELOG_BIN is the program to compare (the release build).
 set -euo pipefail
 cd "$(dirname "$(readlink -f "$0")")/../.."

@@ -142,7 +142,7 @@ def commands_page():
     others = [[code(script), prose(text)] for script, _, command, text in scripts if command not in commands]
     return page(
         "Commands",
-        "`corelog COMMAND --help` lists the flags. See also [Tools](../operate/TOOLS.md) and their [differences from Kafka's](../start/DIFFERENCES.md#tools).",
+        "`corelog COMMAND --help` lists the flags. See also [Tools](../operate/TOOLS.md) and their [differences from Kafka's](DIFFERENCES.md#tools).",
         table(["Command", "Kafka's script", "Purpose"], rows),
         "## Scripts without a command", table(["Script", "Purpose or successor"], others),
     )

@@ -9,6 +9,7 @@ from pathlib import Path
 
 BROKERS = ("apache-kafka", "corelog")
 HERE = Path(__file__).parent
+EXCEPTIONS = HERE / "exceptions.md"
 SUITES = dict(line.split("\t", 1) for line in (HERE / "suites.tsv").read_text().splitlines())
 
 
@@ -35,7 +36,7 @@ def counted(results):
 def before(page):
     """What the page says so far: {(suite, broker): counts} and {(suite, broker): {test: outcome}}."""
     counts, tests = {}, {}
-    for line in page.read_text().splitlines() if page.exists() else ():
+    for line in (page.read_text() + EXCEPTIONS.read_text()).splitlines() if page.exists() else ():
         cells = [cell.strip() for cell in line.strip("|").split("|")]
         if len(cells) == 4 and cells[0] in SUITES:
             counts.update({(cells[0], broker): cell for broker, cell in zip(BROKERS, cells[2:])})
@@ -67,8 +68,9 @@ def main(results, page):
             unexplained += "not explained" in reason
             differences.append(f"| {suite} | `{test}` | {each[0]} | {each[1]} | {reason} |")
     text = (HERE / "page.md").read_text()
-    text = text.replace("@SUITES@", "\n".join(rows)).replace("@DIFFERENCES@", "\n".join(differences) or "| | none | | | |")
-    page.write_text(text)
+    page.write_text(text.replace("@SUITES@", "\n".join(rows)))
+    heading, rule, _ = EXCEPTIONS.read_text().partition("---|\n")
+    EXCEPTIONS.write_text(heading + rule + "".join(f"{row}\n" for row in differences))
     print(f"{page}: {len(rows)} suites, {len(differences)} tests that do not pass on both, {unexplained} of them not explained")
 
 

@@ -103,7 +103,7 @@ def differences(release):
 
 
 def named():
-    section = (ROOT / "docs/start/DIFFERENCES.md").read_text().split("\n## Definitions\n")[1].split("\n## ")[0]
+    section = (ROOT / "docs/reference/DIFFERENCES.md").read_text().split("\n## Definitions\n")[1].split("\n## ")[0]
     return {name for cell in re.findall(r"^\| (.*?) \|", section, re.M) for name in re.findall("`(.*?)`", cell)}
 
 

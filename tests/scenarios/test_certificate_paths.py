@@ -30,7 +30,7 @@ class Case:
     # By default the root is trusted, and the intermediates are sent.
     trusted: tuple | None = None
     sent: tuple | None = None
-    # A difference that docs/start/DIFFERENCES.md#tls lists.
+    # A difference that docs/reference/DIFFERENCES.md#tls lists.
     java_differs: bool = False
     versions: tuple = (TLS13,)
 

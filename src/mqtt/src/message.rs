@@ -1,4 +1,4 @@
-//! A message, and the record that holds it (docs/clients/MQTT_REFERENCE.md). Pure.
+//! A message, and the record that holds it (docs/reference/MQTT.md). Pure.
 
 use crate::codec::properties::{self as property, Value};
 use crate::codec::{Publish, Qos, Reader, is_text};
