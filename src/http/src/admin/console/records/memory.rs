@@ -65,13 +65,13 @@ mod tests {
 
     #[test]
     fn the_records_of_any_format_are_charged_once() {
-        let (value, mut builder) = ([7; 50_000], BatchBuilder::new(Offset::ZERO));
-        builder.append(TimestampMs(1), None, Some(&value), &[]);
+        let (value, mut builder) = ("v".repeat(50_000), BatchBuilder::new(Offset::ZERO));
+        builder.append(TimestampMs(1), None, Some(value.as_bytes()), &[]);
         let plain = builder.build();
         let compressed = test_support::packed(&plain, Compression::Gzip).into();
         let legacy = test_support::wrapper(1, 0, 1, Compression::Gzip, &[(None, Some(&value))]).into();
         for fetched in [plain, compressed, legacy] {
-            let share = Budget::default();
+            let share = Budget::default().part("console", 1 << 20);
             let memory = BatchMemory::new(&share, &fetched);
             let batch = FetchedBatches::new(fetched, Offset::ZERO, memory.bytes_max).next().unwrap().unwrap();
             let _body = memory.body(&batch).unwrap();
