@@ -1,6 +1,7 @@
 //! The floors' servers: one io_uring loop each, with nothing that is not needed. `unsafe` here is the bench's own.
 
 use crate::bare_broker::{BareBroker, Response};
+use crate::bare_logs::Logs;
 use crate::child::{Kind, ServeArgs};
 use bytes::BytesMut;
 use io_uring::types::{BufRingEntry, Fd, Timespec};
@@ -128,9 +129,8 @@ pub fn serve_on(listener: &TcpListener, args: &ServeArgs, peers: &[SocketAddr]) 
     }
 }
 
-fn new_logs(args: &ServeArgs) -> io::Result<Vec<File>> {
-    let partitions = if args.kind == Kind::Broker { args.size } else { 0 };
-    (0..partitions).map(|_| new_file(&args.dir, args.kind, 0)).collect()
+fn new_logs(args: &ServeArgs) -> io::Result<Logs> {
+    Logs::create(&args.dir, if args.kind == Kind::Broker { args.size } else { 0 })
 }
 
 fn new_file(dir: &Path, kind: Kind, size: usize) -> io::Result<File> {

@@ -7,6 +7,7 @@
 //! In a cluster, followers fetch, checksum and write each batch. Their next fetch acknowledges it, and only then do the
 //! producer and the consumers get their responses. Nobody is told a high watermark.
 
+use crate::bare_logs::Logs;
 use crate::kafka::{self, invalid};
 use bytes::{Buf, Bytes, BytesMut};
 use corelog::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
@@ -18,18 +19,13 @@ use corelog::protocol::messages::{
 use corelog::protocol::{ApiKey, Decoder, Encoder, Message, Records, decode_all};
 use corelog::record::{BatchView, Compression, compression};
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::File;
 use std::io;
 use std::os::fd::RawFd;
-use std::os::unix::fs::FileExt;
 
 /// The bench sends only flexible versions of these requests.
 const REQUEST_HEADER_VERSION: i16 = 2;
 /// The correlation id and an empty set of tagged fields.
 const RESPONSE_HEADER_BYTES: usize = 5;
-
-/// In place of retention, the files of a topic are overwritten from their start when together they have this size.
-const TOPIC_BYTES_MAX: u64 = 2 << 30;
 
 /// One topic, and the consumers that read it.
 pub struct BareBroker {
@@ -41,9 +37,6 @@ pub struct BareBroker {
     sessions: BTreeMap<RawFd, FetchSession>,
     decompressed: Vec<u8>,
 }
-
-/// The file of each partition, and its length.
-struct Logs(Vec<(File, u64)>);
 
 /// Both count requests from the front of [`BareBroker::uncommitted`].
 #[derive(Default)]
@@ -70,15 +63,14 @@ pub struct Response {
 }
 
 impl BareBroker {
-    /// A broker with one partition for each of these empty files.
-    pub fn new(files: Vec<File>) -> Self {
+    pub fn new(logs: Logs) -> Self {
         let (replicas, uncommitted, sessions) = Default::default();
-        Self { logs: Logs::new(files), replicas, uncommitted, sessions, decompressed: vec![0; 64 << 10] }
+        Self { logs, replicas, uncommitted, sessions, decompressed: vec![0; 64 << 10] }
     }
 
-    /// Replicates the partitions of the broker at the other end of `connection` to `files`. Returns the first fetch.
-    pub fn add_peer(&mut self, connection: RawFd, files: Vec<File>) -> io::Result<Response> {
-        self.replicas.insert(connection, Logs::new(files));
+    /// Replicates the partitions of the broker at the other end of `connection` to `logs`. Returns the first fetch.
+    pub fn add_peer(&mut self, connection: RawFd, logs: Logs) -> io::Result<Response> {
+        self.replicas.insert(connection, logs);
         replica_fetch(connection, &[])
     }
 
@@ -90,7 +82,7 @@ impl BareBroker {
         let mut responses = Vec::new();
         while let Some(frame) = next_frame(received) {
             if let Some(logs) = self.replicas.get_mut(&connection) {
-                responses.push(replica_fetch(connection, &logs.append_fetched(frame)?)?);
+                responses.push(replica_fetch(connection, &append_fetched(logs, frame)?)?);
                 continue;
             }
             let mut decoder = Decoder::new(frame);
@@ -149,7 +141,7 @@ impl BareBroker {
             batches.reserve(topic.partition_data.len());
             for partition in &topic.partition_data {
                 let (partition_index, batch) = (partition.index, partition.records.unwrap_or_default());
-                decompress(&self.logs.append(partition_index, &batch)?, &mut self.decompressed)?;
+                decompress(&append(&mut self.logs, partition_index, &batch)?, &mut self.decompressed)?;
                 appended.push(PartitionProduceResponse { index: partition_index, ..Default::default() });
                 batches.push(PartitionData {
                     partition_index,
@@ -181,34 +173,23 @@ impl BareBroker {
     }
 }
 
-impl Logs {
-    fn new(files: Vec<File>) -> Self {
-        Self(files.into_iter().map(|file| (file, 0)).collect())
-    }
+/// Checks the batch's checksum and writes it.
+fn append<'a>(logs: &mut Logs, partition: i32, batch: &'a [u8]) -> io::Result<BatchView<'a>> {
+    let view = BatchView::parse_checked(batch).map_err(invalid)?;
+    logs.append(partition, batch).map(|()| view)
+}
 
-    /// Checks the batch's checksum and writes it.
-    fn append<'a>(&mut self, partition_index: i32, batch: &'a [u8]) -> io::Result<BatchView<'a>> {
-        let files = self.0.len() as u64;
-        let log = self.0.get_mut(partition_index as usize);
-        let (file, position) = log.ok_or_else(|| io::Error::other(format!("unknown partition {partition_index}")))?;
-        let view = BatchView::parse_checked(batch).map_err(invalid)?;
-        file.write_all_at(batch, *position)?;
-        *position = if *position * files < TOPIC_BYTES_MAX { *position + batch.len() as u64 } else { 0 };
-        Ok(view)
-    }
-
-    /// Appends the batches of a leader's response, and returns them.
-    fn append_fetched(&mut self, mut frame: Bytes) -> io::Result<Vec<PartitionData>> {
-        frame.advance(RESPONSE_HEADER_BYTES);
-        let mut response: FetchResponse = decode_all(frame, kafka::FETCH_VERSION).map_err(invalid)?;
-        let batches = response.responses.pop().unwrap_or_default().partitions;
-        for data in &batches {
-            if let Some(Records::Bytes(batch)) = &data.records {
-                self.append(data.partition_index, batch)?;
-            }
+/// Appends the batches of a leader's response, and returns them.
+fn append_fetched(logs: &mut Logs, mut frame: Bytes) -> io::Result<Vec<PartitionData>> {
+    frame.advance(RESPONSE_HEADER_BYTES);
+    let mut response: FetchResponse = decode_all(frame, kafka::FETCH_VERSION).map_err(invalid)?;
+    let batches = response.responses.pop().unwrap_or_default().partitions;
+    for data in &batches {
+        if let Some(Records::Bytes(batch)) = &data.records {
+            append(logs, data.partition_index, batch)?;
         }
-        Ok(batches)
     }
+    Ok(batches)
 }
 
 /// Names the partitions that were appended to, as an incremental fetch has to.
@@ -260,15 +241,17 @@ fn encode(connection: RawFd, request: &RequestHeader, body: &impl Message) -> io
 mod tests {
     use super::*;
 
+    fn logs(partitions: usize) -> Logs {
+        Logs::create(&std::env::temp_dir(), partitions).unwrap()
+    }
+
     #[test]
     fn a_produce_request_is_answered_only_after_the_follower_has_written_its_batch() {
         const PRODUCER: RawFd = 7;
         const REPLICATION: RawFd = 8;
-        let paths = [0, 1].map(|n| std::env::temp_dir().join(format!("bench-replica-{}-{n}", std::process::id())));
-        let [own, replica] = paths.each_ref().map(|path| vec![File::create(path).unwrap()]);
-        let (mut leader, mut follower) = (BareBroker::new(own), BareBroker::new(Vec::new()));
-        leader.add_peer(9, Vec::new()).unwrap();
-        let fetch = follower.add_peer(REPLICATION, replica).unwrap();
+        let (mut leader, mut follower) = (BareBroker::new(logs(1)), BareBroker::new(logs(0)));
+        leader.add_peer(9, logs(0)).unwrap();
+        let fetch = follower.add_peer(REPLICATION, logs(1)).unwrap();
         let batch = kafka::batch(3, 100);
         let produce = kafka::produce("t", 0, -1, batch.clone()).unwrap();
         assert!(leader.handle_requests(PRODUCER, &mut produce[..].into()).unwrap().is_empty());
@@ -280,15 +263,14 @@ mod tests {
             sent.remove(0)
         };
         let next_fetch = deliver(&mut follower, deliver(&mut leader, fetch));
-        assert_eq!(paths.each_ref().map(|path| std::fs::read(path).unwrap()), [batch.to_vec(), batch.to_vec()]);
+        assert_eq!(leader.logs.contents(), [batch.to_vec()]);
+        assert_eq!(follower.replicas[&REPLICATION].contents(), [batch.to_vec()]);
         assert_eq!(deliver(&mut leader, next_fetch).connection, PRODUCER);
-        paths.iter().for_each(|path| std::fs::remove_file(path).unwrap());
     }
 
     #[test]
     fn a_batch_is_written_to_its_partition_once_complete_and_only_if_its_checksum_is_right() {
-        let paths = [0, 1].map(|n| std::env::temp_dir().join(format!("bench-bare-{}-{n}", std::process::id())));
-        let mut broker = BareBroker::new(paths.iter().map(|path| File::create(path).unwrap()).collect());
+        let mut broker = BareBroker::new(logs(2));
         let batch = kafka::batch(3, 100);
         let frame = kafka::produce("t", 1, -1, batch.clone()).unwrap();
         let mut received = BytesMut::from(&frame[..50]);
@@ -299,7 +281,6 @@ mod tests {
         received.extend(&frame);
         received[frame.len() - 20] ^= 1;
         assert!(broker.handle_requests(7, &mut received).is_err());
-        assert_eq!(paths.each_ref().map(|path| std::fs::read(path).unwrap()), [Vec::new(), batch.repeat(2)]);
-        paths.iter().for_each(|path| std::fs::remove_file(path).unwrap());
+        assert_eq!(broker.logs.contents(), [Vec::new(), batch.repeat(2)]);
     }
 }

@@ -5,6 +5,7 @@
 
 mod bare;
 mod bare_broker;
+mod bare_logs;
 mod campaign;
 mod cgroup;
 mod child;

@@ -10,6 +10,8 @@ use std::{fs, io};
 const REPORTED_ORDER: usize = 9;
 const PAGE_BYTES: usize = 4096;
 const BLOCK_BYTES: usize = PAGE_BYTES << REPORTED_ORDER;
+const WARM_BYTES_MAX: usize = 8 << 30;
+const LARGE_WRITES_BYTES_MAX: usize = 1 << 30;
 /// Other files grow during a run too.
 const DELETION_SLACK_BYTES: u64 = 32 << 20;
 const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,26 +21,35 @@ const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Dirty pages of earlier runs are written first. Otherwise the kernel writes them during whichever run crosses its threshold,
 /// and with brokers in turn that can be the same broker's each time.
 pub fn warm(dir: &Path, bytes: usize) -> io::Result<()> {
+    let bytes = bytes.min(WARM_BYTES_MAX);
     nix::unistd::syncfs(fs::File::open(dir)?)?;
-    if let Some(free) = unreported_bytes() {
-        (0..bytes.saturating_sub(free).div_ceil(BLOCK_BYTES)).try_for_each(|_| split_block())?;
+    if let Some(zones) = free_blocks() {
+        (0..blocks_to_split(&zones, bytes)).try_for_each(|_| split_block())?;
     }
-    if unreported_bytes() < Some(bytes / 10 * 9) {
+    if free_blocks().map(|zones| unreported_bytes(&zones, 0)) < Some(bytes / 10 * 9) {
         unlinked_file(dir, bytes)?;
     }
     Ok(())
 }
 
-/// Free memory in blocks that are too small to be reported. `None` without free page reporting.
-fn unreported_bytes() -> Option<usize> {
+/// The kernel's count of free blocks by zone and order. `None` without free page reporting.
+fn free_blocks() -> Option<String> {
     let order = fs::read_to_string("/sys/module/page_reporting/parameters/page_reporting_order").ok()?;
-    let zones = fs::read_to_string("/proc/buddyinfo").ok()?;
-    (order.trim().parse() == Ok(REPORTED_ORDER)).then(|| zones.lines().map(unreported_bytes_of_zone).sum())
+    fs::read_to_string("/proc/buddyinfo").ok().filter(|_| order.trim().parse() == Ok(REPORTED_ORDER))
 }
 
-fn unreported_bytes_of_zone(line: &str) -> usize {
-    let blocks = line.split_whitespace().skip(4).take(REPORTED_ORDER).map_while(|count| count.parse::<usize>().ok());
-    blocks.enumerate().map(|(order, count)| count * (PAGE_BYTES << order)).sum()
+/// Free memory in blocks of at least `order_min` that are too small to be reported.
+fn unreported_bytes(zones: &str, order_min: usize) -> usize {
+    let counts = zones.lines().flat_map(|zone| zone.split_whitespace().skip(4).take(REPORTED_ORDER).enumerate());
+    let counts = counts.filter(|(order, _)| *order >= order_min);
+    counts.map(|(order, count)| count.parse().unwrap_or(0) * (PAGE_BYTES << order)).sum()
+}
+
+/// A write of 1 MiB takes a block of that size, however many smaller ones are free. Each split leaves one.
+fn blocks_to_split(zones: &str, bytes: usize) -> usize {
+    let missing = bytes.saturating_sub(unreported_bytes(zones, 0));
+    let missing_large = bytes.min(LARGE_WRITES_BYTES_MAX).saturating_sub(unreported_bytes(zones, REPORTED_ORDER - 1));
+    missing.max(2 * missing_large).div_ceil(BLOCK_BYTES)
 }
 
 /// Touches a huge page, and keeps one small page of it until the bench exits. If all of it were freed, the host would take it back
@@ -81,11 +92,12 @@ pub fn disk_bytes_per_second(dir: &Path) -> io::Result<f64> {
     file.sync_data().map(|()| BYTES as f64 / began.elapsed().as_secs_f64())
 }
 
-fn unlinked_file(dir: &Path, bytes: usize) -> io::Result<fs::File> {
-    let path = dir.join(format!("bench-warm-{}", std::process::id()));
-    let mut file = fs::File::create(&path)?;
+/// A file of `bytes`, rounded down to MiB, that is deleted when it is closed.
+pub fn unlinked_file(dir: &Path, bytes: usize) -> io::Result<fs::File> {
+    let path = dir.join(format!("bench-unlinked-{}", nix::unistd::gettid()));
+    let mut file = fs::File::options().read(true).write(true).create(true).truncate(true).open(&path)?;
     fs::remove_file(&path)?;
-    let block = vec![1_u8; 1 << 20];
+    let block = vec![1_u8; bytes.min(1 << 20)];
     (0..bytes >> 20).try_for_each(|_| io::Write::write_all(&mut file, &block)).map(|()| file)
 }
 
@@ -96,6 +108,12 @@ mod tests {
     #[test]
     fn only_blocks_below_2_mib_count_as_unreported() {
         let zone = "Node 0, zone   Normal      3      1      0      0      0      0      0      0      2      9   2757";
-        assert_eq!(unreported_bytes_of_zone(zone), (20 << 10) + (2 << 20));
+        assert_eq!(unreported_bytes(zone, 0), (20 << 10) + (2 << 20));
+    }
+
+    #[test]
+    fn small_free_blocks_do_not_count_for_the_first_gib() {
+        let zone = "Node 0, zone   Normal 524288      0      0      0      0      0      0      0     24      9   2757";
+        assert_eq!([24, 100, 2048, 8192].map(|mib| blocks_to_split(zone, mib << 20)), [0, 76, 1000, 3060]);
     }
 }

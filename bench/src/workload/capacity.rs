@@ -18,7 +18,6 @@ pub const DISK_AT_LIMIT: &str = "at the limit, % of the disk's rate";
 
 /// The search ends when the passing and the failing rate differ by less than this part.
 const PRECISION: u64 = 10;
-const WARM_BYTES_MAX: u64 = 8 << 30;
 const RATES: std::ops::RangeInclusive<u64> = 100..=10_000_000;
 
 /// Flags of `capacity`. The search begins at `--rate`.
@@ -67,7 +66,7 @@ fn trial(steady: &Steady, on: &Target, gate: &dyn Gate, is_watched: bool) -> io:
         measured
     };
     let Some(dir) = on.scratch_dir() else { return run() };
-    page_cache::warm(dir, (steady.written_bytes() * 3 / 2).min(WARM_BYTES_MAX) as usize)?;
+    page_cache::warm(dir, steady.written_bytes() as usize * 3 / 2)?;
     page_cache::awaiting_deletion(dir, run)
 }
 
