@@ -162,6 +162,11 @@ impl<'a> Campaign<'a> {
         let mut contenders = contender::of(once, item, workload, &mut kept)?;
         let warm_ups = contenders.iter_mut().map(|it| self.warm_up(it, item, work)).collect::<io::Result<Vec<_>>>()?;
         for round in rounds {
+            // Otherwise each start would also load what the earlier runs wrote.
+            if work.restarts() {
+                contenders.clear();
+                contenders = contender::of(once, item, workload, &mut Vec::new())?;
+            }
             let mut runs = Vec::new();
             for (contender, warm_up) in contenders.iter_mut().zip(&warm_ups) {
                 self.progress.now(&format!("{} on {}", item.name, contender.name()));
@@ -195,7 +200,8 @@ impl<'a> Campaign<'a> {
         let shorter = work.warm_up_work();
         let mut run = |syscalls| run_once(contender, item, shorter.as_deref().unwrap_or(work), self.once, syscalls);
         let first = run(self.once.syscalls)?;
-        if let Some(load) = first.jit_load() {
+        // A JVM that each run restarts never settles.
+        if let Some(load) = first.jit_load().filter(|_| !work.restarts()) {
             let again = || Ok(run(false)?.jit_load().unwrap_or_default());
             warm_up::until_settled(self.once.warm_up, load <= warm_up::SETTLED_LOAD, again)?;
         }
@@ -271,7 +277,7 @@ fn run_once(
     count_syscalls: bool,
 ) -> io::Result<Sample> {
     let name = contender.name().to_owned();
-    let warm_page_cache = || page_cache::warm(&once.servers.dir, (work.written_bytes() as usize * 3 / 2).min(4 << 30));
+    let warm_page_cache = || page_cache::warm(&once.servers.dir, work.written_bytes() as usize * 3 / 2);
     let measure = |target: &Target, ground: &Ground| {
         let meter = Meter::new(&target.gauge);
         let counter = count_syscalls.then(|| Counter::attach(target.gauge.pid(), &meter));
