@@ -3,14 +3,15 @@
 use crate::bare_broker::{BareBroker, Response};
 use crate::bare_logs::Logs;
 use crate::child::{Kind, ServeArgs};
+use crate::page_cache::unlinked_file;
 use bytes::BytesMut;
 use io_uring::types::{BufRingEntry, Fd, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, BorrowedFd, IntoRawFd, RawFd};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -134,19 +135,12 @@ fn new_logs(args: &ServeArgs) -> io::Result<Logs> {
 }
 
 fn new_file(dir: &Path, kind: Kind, size: usize) -> io::Result<File> {
-    let path = dir.join(format!("floor-{}", std::process::id()));
-    let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(&path)?;
-    if matches!(kind, Kind::Sendfile | Kind::ReadSend) {
-        // A file to fetch from, resident in the page cache.
-        let block = vec![0x5A; 1 << 20];
-        for n in 0..(64 << 20_u64).max(size as u64) >> 20 {
-            file.write_all_at(&block, n << 20)?;
-        }
-        file.sync_all()?;
+    if !matches!(kind, Kind::Sendfile | Kind::ReadSend) {
+        return unlinked_file(dir, 0);
     }
-    // Only the descriptor keeps it: gone with the process.
-    std::fs::remove_file(&path)?;
-    Ok(file)
+    // A file to fetch from, resident in the page cache.
+    let file = unlinked_file(dir, size.max(64 << 20))?;
+    file.sync_all().map(|()| file)
 }
 
 impl Server {

@@ -17,7 +17,7 @@ pub struct Logs {
     /// Each file, and its length.
     files: Vec<(File, u64)>,
     file_bytes_max: u64,
-    /// To a thread that closes them, because that takes milliseconds.
+    /// Another thread closes full files, because deleting one takes milliseconds.
     full_files: mpsc::SyncSender<File>,
 }
 
@@ -25,7 +25,7 @@ impl Logs {
     pub fn create(dir: &Path, partitions: usize) -> io::Result<Self> {
         let files = (0..partitions).map(|_| Ok((unlinked_file(dir, 0)?, 0))).collect::<io::Result<_>>()?;
         let (full_files, to_close) = mpsc::sync_channel(partitions);
-        // A second thread makes each system call on a descriptor slower, and the other floors have no partitions.
+        // Floors without partitions stay single-threaded, which makes their system calls cheaper.
         if partitions > 0 {
             thread::Builder::new().spawn(move || to_close.into_iter().for_each(drop))?;
         }

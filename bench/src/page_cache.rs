@@ -2,6 +2,7 @@
 
 use crate::interrupt;
 use nix::sys::statvfs::statvfs;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fs, io};
@@ -95,7 +96,7 @@ pub fn disk_bytes_per_second(dir: &Path) -> io::Result<f64> {
 /// A file of `bytes`, rounded down to MiB, that is deleted when it is closed.
 pub fn unlinked_file(dir: &Path, bytes: usize) -> io::Result<fs::File> {
     let path = dir.join(format!("bench-unlinked-{}", nix::unistd::gettid()));
-    let mut file = fs::File::options().read(true).write(true).create(true).truncate(true).open(&path)?;
+    let mut file = fs::File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(&path)?;
     fs::remove_file(&path)?;
     let block = vec![1_u8; bytes.min(1 << 20)];
     (0..bytes >> 20).try_for_each(|_| io::Write::write_all(&mut file, &block)).map(|()| file)

@@ -200,7 +200,7 @@ impl<'a> Campaign<'a> {
         let shorter = work.warm_up_work();
         let mut run = |syscalls| run_once(contender, item, shorter.as_deref().unwrap_or(work), self.once, syscalls);
         let first = run(self.once.syscalls)?;
-        // A JVM that each run restarts never settles.
+        // The JIT compiler never settles if each run restarts the broker.
         if let Some(load) = first.jit_load().filter(|_| !work.restarts()) {
             let again = || Ok(run(false)?.jit_load().unwrap_or_default());
             warm_up::until_settled(self.once.warm_up, load <= warm_up::SETTLED_LOAD, again)?;
