@@ -117,9 +117,12 @@ def test_replicas_on_a_full_disk_give_way_and_return(disk, make_cluster, control
         for topic in ("led", "followed", "idle"):
             cluster.wait_for_state(topic, lambda state: (state.isr, state.offline) == ({2, 3}, {1}), "broker 1 gives way")
         wanted = [{"Topic": "followed", "Partitions": [{"Partition": 0, "FetchOffset": 1, "PartitionMaxBytes": 1000}]}]
-        assert cluster.ask(1, 12, cluster[1], Topics=wanted, RackId="a")["Responses"][0]["Partitions"][0]["ErrorCode"] == NOT_LEADER_OR_FOLLOWER
+        fetch_error = lambda: cluster.ask(1, 12, cluster[1], Topics=wanted, RackId="a")["Responses"][0]["Partitions"][0]["ErrorCode"]
+        # The partition's core may apply the metadata later than the core that answered Metadata.
+        wait_for(lambda: fetch_error() == NOT_LEADER_OR_FOLLOWER, "broker 1 refuses consumers", 30)
         write(cluster, "led", b"meanwhile")
         write(cluster, "followed", b"meanwhile")
+        assert "ISR expanded" not in cluster[2].log.read_text()
         assert read(cluster, "single")[0] == b"before" and cluster.produce("single", [b"refused"]) == KAFKA_STORAGE_ERROR
         cluster.create_topic("new", [[1, 2, 3]])
         write(cluster, "new", b"meanwhile")

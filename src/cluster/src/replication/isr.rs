@@ -4,7 +4,7 @@
 //! high watermark waits for the members of both the committed and the proposed ISR.
 
 use corelog_base::invariants::{Violation, require};
-use corelog_base::{BrokerId, Instant, LeaderEpoch, Offset, PartitionEpoch};
+use corelog_base::{BrokerId, Instant, LeaderEpoch, Offset, PartitionEpoch, Uuid};
 use corelog_metadata::PartitionRegistration;
 use std::time::Duration;
 
@@ -45,6 +45,8 @@ pub struct FollowerProgress {
     previous_fetch: Option<(Instant, Offset)>,
     /// It keeps pace and may join the ISR. The high watermark waits for it, or it would never be reached under load.
     joining: bool,
+    /// Its broker has taken it offline, so a fetch that was still in flight must not bring it back into the ISR.
+    is_withdrawn: bool,
     /// While it lacks committed records: when its log end offset last changed.
     progressed_at: Option<Instant>,
 }
@@ -61,6 +63,7 @@ impl FollowerProgress {
             fetched_at: None,
             previous_fetch: None,
             joining: false,
+            is_withdrawn: false,
             progressed_at: None,
         }
     }
@@ -129,6 +132,12 @@ impl Isr {
             if id != self.leader && self.follower(id).is_none() {
                 self.followers.push(FollowerProgress::new(id, now));
             }
+        }
+        for follower in &mut self.followers {
+            // An offline replica that is still electable may lack records, and joining is its only way out of the ELR.
+            follower.is_withdrawn =
+                registration.directory_of(follower.id) == Uuid::LOST && !registration.is_electable(follower.id);
+            follower.joining &= !follower.is_withdrawn;
         }
         if registration.partition_epoch > self.partition_epoch {
             self.commit(registration.isr.clone(), registration.partition_epoch);
@@ -200,13 +209,14 @@ impl Isr {
         let previous = previous.filter(|(_, end)| fetch.offset >= *end);
         let caught_up_at = if fetch.offset >= log_end { Some(now) } else { previous.map(|(at, _)| at) };
         follower.caught_up_at = caught_up_at.unwrap_or(follower.caught_up_at);
-        follower.joining = fetch.eligible && (caught_up_at.is_some() || (follower.joining && in_flight.is_some()));
+        let eligible = fetch.eligible && !follower.is_withdrawn;
+        follower.joining = eligible && (caught_up_at.is_some() || (follower.joining && in_flight.is_some()));
         let progressed_at = follower.progressed_at.filter(|_| follower.log_end == fetch.offset).unwrap_or(now);
         follower.progressed_at = (fetch.offset < high_watermark).then_some(progressed_at);
         (follower.log_end, follower.log_start) = (fetch.offset, fetch.log_start);
         follower.broker_epoch = fetch.broker_epoch;
         let has_all_committed = fetch.offset >= high_watermark.max(self.epoch_start);
-        if !fetch.eligible || !has_all_committed || self.proposed.is_some() || self.committed.contains(&fetch.id) {
+        if !eligible || !has_all_committed || self.proposed.is_some() || self.committed.contains(&fetch.id) {
             return false;
         }
         // A new member gets the whole of replica.lag.time.max.ms.

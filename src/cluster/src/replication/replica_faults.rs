@@ -159,6 +159,7 @@ impl<'a> ReplicaStanding<'a> {
     }
 
     /// True where an offline replica has to be reported again, because a fetch in flight took it back into the ISR.
+    /// That happens from the ELR, and under a Java leader or an older release.
     pub fn must_leave_isr(&self, fault: Option<ReplicaFault>) -> bool {
         self.is_in_isr() && self.leader() != Leader::None && fault != Some(ReplicaFault::Incomplete)
     }

@@ -45,6 +45,32 @@ fn a_follower_joins_only_if_eligible_and_at_the_high_watermark_and_the_epoch_sta
     }
 }
 
+/// Broker 3 has left the ISR by reporting its replica as offline.
+fn with_offline_follower(isr: &[i32], elr: &[i32]) -> Isr {
+    let mut offline = registration(isr, 1);
+    offline.directories = vec![Uuid([7; 16]), Uuid([8; 16]), Uuid::LOST];
+    offline.elr = elr.iter().copied().map(BrokerId).collect();
+    let mut isr = leader(&[1, 2, 3], 0);
+    isr.apply(&offline, second(1));
+    isr
+}
+
+#[test]
+fn an_offline_follower_neither_joins_nor_holds_the_high_watermark_until_it_is_online() {
+    let mut isr = with_offline_follower(&[1, 2], &[]);
+    assert!(!isr.record_fetch(fetch(3, 10), Offset(10), Offset(10), second(1)));
+    isr.record_fetch(fetch(2, 20), Offset(20), Offset(10), second(2));
+    assert_eq!(isr.replicated_offset(Offset(20)), Offset(20));
+    isr.apply(&registration(&[1, 2], 2), second(3));
+    assert!(isr.record_fetch(fetch(3, 20), Offset(20), Offset(20), second(3)));
+}
+
+#[test]
+fn an_offline_follower_joins_from_the_elr() {
+    let mut isr = with_offline_follower(&[1], &[3]);
+    assert!(isr.record_fetch(fetch(3, 10), Offset(10), Offset(10), second(1)));
+}
+
 #[test]
 fn the_high_watermark_waits_for_a_proposed_member_until_the_outcome_is_known() {
     let mut isr = leader(&[1], 0);
