@@ -243,6 +243,22 @@ def test_replicas_with_different_holes_all_end_up_whole_and_fetch_only_those(clu
     assert metric(cluster[1], "corelog_replica_repaired_bytes_total") == sum(map(len, batches[2:6]))
 
 
+@pytest.mark.parametrize("elections", [[3], [2, 3]], ids=["epoch-begins-in-the-hole", "epoch-lies-in-the-hole"])
+def test_a_log_that_has_lost_a_segment_and_its_leader_epochs_gets_all_records_back(cluster, elections):
+    topic = f"epochs-{len(elections)}"
+    cluster.create_topic(topic, [[1, 2, 3]], segment_bytes=1 << 20, min_insync_replicas=2)
+    for offset, value in enumerate(RECORDS):
+        if offset in elections:
+            cluster.move_leader(topic, 2 + elections.index(offset))
+        assert cluster.produce(topic, [value]) == 0
+    batches = cluster.wait_for_equal_replicas(topic)
+    cluster[1].stop()
+    (cluster[1].partition_dir(topic) / f"{2:020}.log").unlink()
+    (cluster[1].partition_dir(topic) / "leader-epoch-checkpoint").write_bytes(b"")
+    wait_for_repair(cluster.start(), topic)
+    assert cluster[1].batches(topic) == batches
+
+
 def test_a_leader_is_repaired_from_the_old_log_of_a_replica_that_is_rebuilt_from_it(cluster):
     segments = with_segments(cluster, "only-stray", replicas=[1, 2])
     batches = cluster[1].batches("only-stray")

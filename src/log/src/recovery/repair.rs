@@ -225,8 +225,8 @@ impl SegmentRepair {
         Ok(is_copied)
     }
 
-    /// The intact, consecutive batches at the start of `records` that lie in `wanted`. A batch with this log's leader epoch at its
-    /// offset is the one that this log had. `None` where the first is not such a batch. Pure.
+    /// The intact, consecutive batches at the start of `records` that lie in `wanted`. A batch that this log's leader epochs
+    /// admit is the one that this log had. `None` where the first is not such a batch. Pure.
     pub fn filling(&self, records: &[u8], wanted: &Range<Offset>) -> Option<Filling> {
         let mut filling: Option<Filling> = None;
         loop {
@@ -239,10 +239,9 @@ impl SegmentRepair {
             let base = header.map_or(next, |_| place.base);
             // DeleteRecords may have put the log start offset inside the batch.
             let follows = if len == 0 { base >= next || next == self.offsets.start } else { base == next };
-            let epochs = header.map(|header| header.leader_epoch()).zip(self.epochs.epoch_at(place.last));
             if !follows
                 || !(next..wanted.end).contains(&place.last)
-                || epochs.is_some_and(|(theirs, ours)| theirs != ours)
+                || header.is_some_and(|header| !self.epochs.admits(header.leader_epoch(), place.last))
             {
                 break;
             }
@@ -252,6 +251,19 @@ impl SegmentRepair {
             filling.lacks_records |= header.is_some_and(|header| header.count() <= header.last_offset_delta());
         }
         filling
+    }
+
+    /// True where a batch of `records` lies in `wanted`, and this log has noted another leader epoch for its offset. Pure.
+    pub fn is_contradicted_by(&self, mut records: &[u8], wanted: &Range<Offset>) -> bool {
+        while let Some(place) = place_of(records, 0).filter(|place| wanted.contains(&place.last)) {
+            let batch = BatchView::parse_checked(records).ok().filter(|_| !is_legacy(records));
+            let epochs = batch.map(|it| it.header().leader_epoch()).zip(self.epochs.epoch_at(place.last));
+            if epochs.is_some_and(|(theirs, ours)| theirs != ours) {
+                return true;
+            }
+            records = records.get(place.size as usize..).unwrap_or_default();
+        }
+        false
     }
 
     /// Adds whole batches to the new segment.

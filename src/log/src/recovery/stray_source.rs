@@ -56,7 +56,7 @@ impl StraySearch {
     }
 
     fn belongs(&self, batch: &IntactBatch) -> bool {
-        let epochs = batch.header.map(|it| it.leader_epoch()).zip(self.epochs.epoch_at(batch.offsets.end.plus(-1)));
-        batch.offsets.start >= self.log_end || epochs.is_none_or(|(theirs, ours)| theirs == ours)
+        let last = batch.offsets.end.plus(-1);
+        batch.offsets.start >= self.log_end || batch.header.is_none_or(|it| self.epochs.admits(it.leader_epoch(), last))
     }
 }

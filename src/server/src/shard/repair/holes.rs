@@ -5,6 +5,7 @@
 //! - Offsets are given up only when every other replica has answered that it lacks them, also in its stray logs.
 //! - Compacted ranges of two replicas are not mixed while the leader is healthy: one may have a record whose tombstone the
 //!   other has removed. Such a log is rebuilt instead.
+//! - So is a log whose leader epochs contradict the leader's batches, as when they were read from its damaged segments.
 
 use super::faults::{announce, clear_fault};
 use super::sources::{self, Answer};
@@ -372,8 +373,10 @@ impl Repairer {
             let filling = locked(segment).filling(&records, wanted);
             let is_exact = filling.as_ref().is_some_and(|it| it.offsets.start == wanted.start && !it.lacks_records);
             let mixes = compaction.is_compacted || (compaction.may_be_compacted && !is_exact);
+            let has_wrong_epochs = is_leader && locked(segment).is_contradicted_by(&records, wanted);
             match filling {
-                _ if mixes && is_leader && is_healthy => return Err(Obstacle::NeedsRebuild),
+                _ if (mixes || has_wrong_epochs) && is_leader && is_healthy => return Err(Obstacle::NeedsRebuild),
+                None if has_wrong_epochs => return Err(Obstacle::Temporary),
                 _ if mixes && leader.is_none() && !is_last_leader => return Err(Obstacle::Temporary),
                 Some(filling) if filling.offsets.start == wanted.start => return Ok(Some((filling, records))),
                 filling => found.extend(filling.map(|filling| (filling, records))),
