@@ -45,8 +45,8 @@ pub struct FollowerProgress {
     previous_fetch: Option<(Instant, Offset)>,
     /// It keeps pace and may join the ISR. The high watermark waits for it, or it would never be reached under load.
     joining: bool,
-    /// Its broker has taken it offline, so a fetch that was still in flight must not bring it back into the ISR.
-    is_withdrawn: bool,
+    /// No earlier fetch takes it into the ISR: one may still have been waiting when its broker took it offline.
+    joins_from: Instant,
     /// While it lacks committed records: when its log end offset last changed.
     progressed_at: Option<Instant>,
 }
@@ -63,7 +63,7 @@ impl FollowerProgress {
             fetched_at: None,
             previous_fetch: None,
             joining: false,
-            is_withdrawn: false,
+            joins_from: Instant(0),
             progressed_at: None,
         }
     }
@@ -134,10 +134,14 @@ impl Isr {
             }
         }
         for follower in &mut self.followers {
-            // An offline replica that is still electable may lack records, and joining is its only way out of the ELR.
-            follower.is_withdrawn =
-                registration.directory_of(follower.id) == Uuid::LOST && !registration.is_electable(follower.id);
-            follower.joining &= !follower.is_withdrawn;
+            let is_offline = registration.directory_of(follower.id) == Uuid::LOST;
+            follower.joining &= !is_offline;
+            follower.joins_from = match is_offline {
+                false => Instant(0),
+                // It may lack records, and joining is its only way out of the ELR.
+                true if registration.is_electable(follower.id) => now,
+                true => Instant(u64::MAX),
+            };
         }
         if registration.partition_epoch > self.partition_epoch {
             self.commit(registration.isr.clone(), registration.partition_epoch);
@@ -209,7 +213,7 @@ impl Isr {
         let previous = previous.filter(|(_, end)| fetch.offset >= *end);
         let caught_up_at = if fetch.offset >= log_end { Some(now) } else { previous.map(|(at, _)| at) };
         follower.caught_up_at = caught_up_at.unwrap_or(follower.caught_up_at);
-        let eligible = fetch.eligible && !follower.is_withdrawn;
+        let eligible = fetch.eligible && now >= follower.joins_from;
         follower.joining = eligible && (caught_up_at.is_some() || (follower.joining && in_flight.is_some()));
         let progressed_at = follower.progressed_at.filter(|_| follower.log_end == fetch.offset).unwrap_or(now);
         follower.progressed_at = (fetch.offset < high_watermark).then_some(progressed_at);

@@ -66,8 +66,9 @@ fn an_offline_follower_neither_joins_nor_holds_the_high_watermark_until_it_is_on
 }
 
 #[test]
-fn an_offline_follower_joins_from_the_elr() {
+fn an_offline_follower_joins_from_the_elr_only_by_a_later_fetch() {
     let mut isr = with_offline_follower(&[1], &[3]);
+    assert!(!isr.record_fetch(fetch(3, 10), Offset(10), Offset(10), second(0)));
     assert!(isr.record_fetch(fetch(3, 10), Offset(10), Offset(10), second(1)));
 }
 
