@@ -200,7 +200,8 @@ impl Metadata {
             assert_eq!(new.recovery, LeaderRecoveryState::Recovering, "an unclean election is not marked: {new:?}");
             // The last eligible replica may be dropped by the same record, or have reported a loss.
             let is_compared = old.leader == BrokerId::NONE && old.recovery == LeaderRecoveryState::Recovering;
-            let was_needed = old.isr.len() + old.elr.len() <= 1 || is_compared;
+            let online = old.isr.iter().chain(&old.elr).filter(|id| old.directory_of(**id) != Uuid::LOST);
+            let was_needed = online.count() <= 1 || is_compared;
             assert!(was_needed || self.allows_unclean_elections, "nobody asked for an unclean election in {old:?}");
         }
         let is_damaged = |node: &Node| node.id == *leader && node.losses.was_damaged(&self.name_of(id));

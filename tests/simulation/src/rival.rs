@@ -51,7 +51,10 @@ pub async fn take_over(cluster: Rc<Cluster>) -> Option<Taken> {
         take_store(Takeover { cluster_id, source: Some(&own_id), is_shared: false, unless_running: one_in(4) }).await;
     tracing::info!("FAULT cluster {cluster_id} has asked for the store, and got generation {generation:?}");
     let remote = |partition| {
-        let starts = cluster.brokers().iter().map(|node| replica_log::start(node.machine, &partition_name(partition)));
+        let name = partition_name(partition);
+        // A damaged log may have lost its first segment without an upload.
+        let intact = cluster.brokers().iter().filter(|node| !node.losses.was_damaged(&name));
+        let starts = intact.map(|node| replica_log::start(node.machine, &name));
         cluster.history.borrow().partitions[partition].deleted_before..starts.max().unwrap_or(0)
     };
     generation.map(|_| Taken { at_ms: clock::now().wall.0, remote: (0..PARTITIONS).map(remote).collect() })
