@@ -22,6 +22,8 @@ from harness.paths import CORELOG, ROOT
 from harness.process import free_port, run, until_listens
 
 API_VERSIONS = 18
+KEY_HEADER = ["Key", "Type", "Default", "Description"]
+TOPIC_TOTAL = "; the series without a topic is the broker's total."
 
 
 def corelog(*arguments):
@@ -66,31 +68,50 @@ def keys_page(node):
         assert text, f"src/config/src/documentation.tsv lacks {name}"
         return prose(text)
 
+    active = {row[0]: row for row in keys if row[4] == "acts"}
+    # A broker key without a text of its own is described with that of the topic key whose default it sets.
+    defaults = {
+        key: [name for name in active if name == key or (name not in texts and description(name) == description(key))]
+        for key, *_ in tsv("topic_configs")
+    } | {key: [name for name in active if name == f"group.{key}"] for key, *_ in tsv("group_configs")}
+
+    def broker_cells(name: str) -> list[str]:
+        key, *rest = key_cells(active[name])
+        return [key + ("†" if name in described and not described[name].read_only else ""), *rest]
+
     def broker_table(own):
-        rows = [row for row in keys if row[4] == "acts" and row[0].startswith("corelog.") == own]
-        dynamic = {name for name, entry in described.items() if not entry.read_only}
-        cells = [[*key_cells(row), "yes" if row[0] in dynamic else "", description(row[0])] for row in rows]
-        return table(["Key", "Type", "Default", "Dynamic", "Description"], cells)
+        listed_below = {name for names in defaults.values() for name in names}
+        names = [name for name in active if name.startswith("corelog.") == own and name not in listed_below]
+        return table(KEY_HEADER, [[*broker_cells(name), description(name)] for name in names])
+
+    def broker_default(name: str, overriding: list[str]) -> str:
+        key, *cells = broker_cells(name)
+        differences = [cell or "unset" for cell, other in zip(cells, key_cells(overriding)[1:]) if cell != other]
+        return f"{key} ({', '.join(differences)})" if differences else key
+
+    def override_table(name: str) -> str:
+        rows = [[*key_cells(row), description(row[0]), ", ".join(broker_default(key, row) for key in defaults[row[0]])] for row in tsv(name)]
+        return table([*KEY_HEADER, "Broker key"], rows)
 
     def names(support):
         return ",\n".join(code(row[0]) for row in keys if row[4] == support)
 
     def other_table(name):
-        return table(["Key", "Type", "Default", "Description"], [[*key_cells(row), description(row[0])] for row in tsv(name)])
+        return table(KEY_HEADER, [[*key_cells(row), description(row[0])] for row in tsv(name)])
 
     return page(
         "Configuration keys",
         "[Configuration](../operate/CONFIGURATION.md) explains the file, the [defaults that differ](../operate/CONFIGURATION.md#defaults) from these,\n"
-        "and the [exceptions](../operate/CONFIGURATION.md#changes-at-run-time) among the keys that DescribeConfigs reports as dynamic.",
+        "and the [exceptions](../operate/CONFIGURATION.md#changes-at-run-time) among the keys that DescribeConfigs reports as dynamic, marked † here.",
         "## corelog's own keys", broker_table(own=True),
         "## Broker and controller keys",
-        "The keys of the [authorizer](../security/AUTHORIZATION.md) and of [throttles](../cluster/REPLICATION.md#settings) are on their own pages.",
+        "The keys of the [authorizer](../security/AUTHORIZATION.md) and of [throttles](../cluster/REPLICATION.md#settings) are on their own pages.\n"
+        "Those that set a default for [topics](#topic-keys) or [groups](#group-keys) stand there, with any type or default of their own in parentheses.",
         broker_table(own=False),
         "## Keys without effect", "These are validated, and named in one warning at startup if set.", names("later"),
         "## Keys that refuse the start", "corelog does not start if one of these differs from its default.", names("guard"),
-        "## Topic keys", other_table("topic_configs"),
-        "## Group keys", "Most override the broker key of the same name with the prefix `group.`.",
-        other_table("group_configs"),
+        "## Topic keys", override_table("topic_configs"),
+        "## Group keys", override_table("group_configs"),
         "## Client metrics keys", other_table("client_metrics_configs"),
     )
 
@@ -103,12 +124,13 @@ def metric_families(node):
     found = re.findall(r"^# HELP (\S+) (.*)\n# TYPE \1 (\w+)$", connection.getresponse().read().decode(), re.M)
     connection.close()
     assert found, node.tail()
-    return {name: [code(name), kind, prose(text)] for name, text, kind in found}
+    return {name: [code(name), kind, prose(text).replace(TOPIC_TOTAL, ".†")] for name, text, kind in found}
 
 
 def metrics_page(node, controller):
     families = metric_families(controller) | metric_families(node)
-    parts = ["See also [how to read them](HEALTH.md#metrics). A family has samples only where it applies."]
+    parts = ["See also [how to read them](HEALTH.md#metrics). A family has samples only where it applies.",
+             "† By topic" + TOPIC_TOTAL]
     for prefix in sorted({name.split("_")[0] + "_" for name in families}):
         rows = [row for name, row in sorted(families.items()) if name.startswith(prefix)]
         parts += [f"## `{prefix}*`", table(["Name", "Type", "Description"], rows)]
