@@ -159,7 +159,7 @@ class Workload:
         self.records, self.bytes = int(active.stem), sum(log.stat().st_size for log in self.closed)
         os.sync()
         _warm_up, self.idle = [cost(broker, lambda seconds=seconds: time.sleep(seconds)) for seconds in (2, 4)]
-        export({"a producer alone: p99, ms": percentile(self.idle.latencies_ms, 99)})
+        export({"no transfer: a producer's p99, ms": percentile(self.idle.latencies_ms, 99)})
         print(f"a producer alone: {self.idle.describe_latency()}")
 
     def report(self, name: str, work: Callable[[], object]) -> float:

@@ -113,7 +113,9 @@ fn by_brokers(mut items: Vec<&Item>) -> Vec<&Item> {
 }
 
 fn write(table: &Table, runs: &[Run], setup: &str, checkout: &Path) -> io::Result<()> {
+    let page_path = checkout.join(&table.page);
+    let setup = (!page::names_setup(&page::read(&page_path)?, setup)).then_some(setup);
     let (text, files) = render::table(table, &result::series(runs), setup).map_err(io::Error::other)?;
     files.iter().try_for_each(|(path, content)| page::write(&checkout.join(path), content))?;
-    page::rewrite(&checkout.join(&table.page), &table.name, &text)
+    page::rewrite(&page_path, &table.name, &text)
 }

@@ -13,9 +13,17 @@ pub fn replaced(page: &str, name: &str, text: &str) -> Result<String, String> {
     }
 }
 
+/// True where the text before the first table has `setup` as a sentence.
+pub fn names_setup(page: &str, setup: &str) -> bool {
+    page.split_once("<!-- bench ").is_some_and(|(introduction, _)| introduction.contains(&format!("{setup}.")))
+}
+
+pub fn read(path: &Path) -> io::Result<String> {
+    fs::read_to_string(path).map_err(|error| in_file(path, error))
+}
+
 fn read_replaced(path: &Path, name: &str, text: &str) -> io::Result<String> {
-    replaced(&fs::read_to_string(path).map_err(|error| in_file(path, error))?, name, text)
-        .map_err(|why| in_file(path, why))
+    replaced(&read(path)?, name, text).map_err(|why| in_file(path, why))
 }
 
 pub fn check(path: &Path, name: &str) -> io::Result<()> {

@@ -17,8 +17,12 @@ struct Renderer<'a> {
     marks: BTreeSet<Mark>,
 }
 
-/// The text for the page, and further files.
-pub fn table(table: &Table, all: &[Series<'_>], setup: &str) -> Result<(String, Vec<(PathBuf, String)>), String> {
+/// The text for the page, and further files. `setup` is `None` where the page names it for all tables.
+pub fn table(
+    table: &Table,
+    all: &[Series<'_>],
+    setup: Option<&str>,
+) -> Result<(String, Vec<(PathBuf, String)>), String> {
     let (mut renderer, mut files) = (Renderer { table, all, marks: BTreeSet::new() }, Vec::new());
     let body = match &table.chart {
         Some(path) => {
@@ -32,14 +36,13 @@ pub fn table(table: &Table, all: &[Series<'_>], setup: &str) -> Result<(String, 
     let stall_ms = used.iter().map(|series| series.spread(|run| run.figure("longest stall")).max).fold(0.0, f64::max);
     let runs = match used.iter().map(|series| series.runs.len()).min().unwrap_or_default() {
         1 => "one run".to_owned(),
-        count if table.chart.is_some() => format!("medians of {count} runs"),
-        count => format!("median (lowest to highest) of {count} runs"),
+        count => format!("medians of {count} runs"),
     };
-    let stalls =
-        if stall_ms > 0.0 { format!("\nThe machine itself stalled for up to {stall_ms} ms.") } else { String::new() };
+    let stalls = if stall_ms > 0.0 { format!("; longest machine stall {stall_ms} ms") } else { String::new() };
+    let setup = setup.map(|setup| format!(" {setup}.")).unwrap_or_default();
     let legend = Vec::from_iter(renderer.marks.iter().map(|(sign, meaning)| format!("\n{sign} {meaning}"))).concat();
     Ok((
-        format!("{}\n\n{body}\n`bench publish {}`: {runs}. {setup}.{stalls}{legend}", table.text.trim(), table.name),
+        format!("{}\n\n{body}\n`bench publish {}`: {runs}{stalls}.{setup}{legend}", table.text.trim(), table.name),
         files,
     ))
 }
@@ -94,7 +97,7 @@ impl<'a> Renderer<'a> {
             for cell in columns.iter().map(|column| table.cell(row, column)) {
                 if let Some((spread, series)) = self.spread(&cell).zip(self.series(&cell.workload, &cell.server)) {
                     let [median, min, max] = [spread.median, spread.min, spread.max].map(number);
-                    text += &if min == max { format!(" {median}") } else { format!(" {median} ({min} to {max})") };
+                    text += &if min == max { format!(" {median}") } else { format!(" {median} ({min}–{max})") };
                     if marked.insert((series.workload, series.server)) {
                         text += &self.signs(marks::of(series));
                     }

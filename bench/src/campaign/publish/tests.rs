@@ -6,7 +6,7 @@ fn rendered(table: &str, runs: &[Run]) -> Result<(String, Vec<(std::path::PathBu
     render::table(
         &toml::from_str(&format!("name='t'\ntext='Text.'\n{table}")).unwrap(),
         &result::series(runs),
-        "A machine",
+        Some("A machine"),
     )
 }
 
@@ -31,7 +31,7 @@ fn a_cell_has_median_spread_and_marks_and_a_ratio_pairs_the_rounds() {
         .map(|(ours, theirs)| [run("w", "corelog", ours, 1.0), kafka(theirs)])
         .concat();
     let (text, _) = rendered("rows=[{workload='w', figure='CPU'}]", &runs).unwrap();
-    assert!(text.contains("\n| w | 2 (1 to 3) | 8 (4 to 10) † | 0.25 (0.1 to 0.75) |\n"), "{text}");
+    assert!(text.contains("\n| w | 2 (1–3) | 8 (4–10) † | 0.25 (0.1–0.75) |\n"), "{text}");
     assert!(text.contains("of 3 runs. A machine.\n† "), "{text}");
     assert!(rendered("rows=[{workload='w', figure='unknown'}]", &runs).is_err());
 }
@@ -55,6 +55,13 @@ fn only_the_text_between_the_markers_of_the_table_changes() {
     for wrong in ["", "<!-- bench a -->", "<!-- /bench a --><!-- bench a -->", &page("").repeat(2)] {
         assert!(page::replaced(wrong, "a", "new").is_err(), "{wrong}");
     }
+}
+
+#[test]
+fn only_the_introduction_of_a_page_can_name_the_setup_for_all_tables() {
+    let page = "Measured on Linux 7, ext4.\n<!-- bench a -->Linux 8, xfs.<!-- /bench a -->";
+    let named = ["Linux 7, ext4", "Linux 7, ext", "Linux 8, xfs"].map(|setup| page::names_setup(page, setup));
+    assert_eq!(named, [true, false, false]);
 }
 
 #[test]

@@ -6,14 +6,14 @@ use super::schedule::{PartitionQueues, RecordSchedule};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The defaults of `linger.ms`, `batch.size`, `max.request.size` and `buffer.memory`.
-const LINGER: Duration = Duration::from_millis(5);
+/// The defaults of `batch.size`, `max.request.size` and `buffer.memory`.
 pub const BATCH_BYTES_MAX: usize = 16 << 10;
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 const BUFFER_BYTES: usize = 32 << 20;
 
 pub struct Accumulator {
     schedule: RecordSchedule,
+    linger: Duration,
     records: PartitionQueues,
     /// Partitions with queued records, in the order in which they are drained.
     pending: VecDeque<usize>,
@@ -31,9 +31,10 @@ pub struct PlannedRequest {
 
 impl Accumulator {
     /// `record_bytes` is what a record takes in a batch, after compression.
-    pub fn new(schedule: RecordSchedule, record_bytes: usize) -> Self {
+    pub fn new(schedule: RecordSchedule, record_bytes: usize, linger: Duration) -> Self {
         Self {
             schedule,
+            linger,
             records: PartitionQueues::new(schedule),
             pending: VecDeque::new(),
             batch_records_max: (BATCH_BYTES_MAX / record_bytes).max(1),
@@ -66,7 +67,7 @@ impl Accumulator {
     fn ready_at(&self, partition: usize) -> Duration {
         let queue = &self.records.queues[partition];
         let full_at = queue.get(self.batch_records_max).map_or(Duration::MAX, |&record| self.schedule.due(record));
-        full_at.min(self.schedule.due(queue[0]) + LINGER)
+        full_at.min(self.schedule.due(queue[0]) + self.linger)
     }
 
     fn drain(&mut self) -> Vec<(usize, Vec<u64>)> {
@@ -95,13 +96,14 @@ impl Accumulator {
 mod tests {
     use super::*;
 
+    const LINGER: Duration = Duration::from_millis(5);
     /// 20,000 records per second.
     const SCHEDULE: RecordSchedule =
         RecordSchedule { interval_ns: 50_000.0, phase: 0.0, records: u64::MAX, partitions: 100, sticky_records: 1 };
 
     /// All requests of a producer that starts at `now` and never waits for the broker.
     fn requests(schedule: RecordSchedule, record_bytes: usize, mut now: Duration) -> Vec<PlannedRequest> {
-        let mut accumulator = Accumulator::new(schedule, record_bytes);
+        let mut accumulator = Accumulator::new(schedule, record_bytes, LINGER);
         std::iter::from_fn(|| accumulator.next_request(now).inspect(|request| now = request.send_at)).collect()
     }
 
@@ -121,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_producer_that_is_far_behind_queues_no_more_than_its_buffer() {
-        let mut accumulator = Accumulator::new(SCHEDULE, 1024);
+        let mut accumulator = Accumulator::new(SCHEDULE, 1024, LINGER);
         accumulator.next_send_at(Duration::from_secs(3600));
         assert_eq!(accumulator.records.queues.iter().map(VecDeque::len).sum::<usize>(), 32 << 10);
     }
@@ -131,6 +133,14 @@ mod tests {
         let all =
             requests(RecordSchedule { records: 1600, sticky_records: 16, ..SCHEDULE }, 1000, Duration::from_secs(1));
         assert_eq!(all.iter().map(|request| request.batches.len()).sum::<usize>(), 100);
+    }
+
+    #[test]
+    fn the_linger_time_can_be_changed() {
+        for linger in [0, 17].map(Duration::from_millis) {
+            let send_at = Accumulator::new(SCHEDULE, 100, linger).next_send_at(Duration::ZERO);
+            assert_eq!(send_at, Some(SCHEDULE.due(0) + linger));
+        }
     }
 
     #[test]

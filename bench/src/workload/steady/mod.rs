@@ -79,6 +79,9 @@ pub struct Steady {
     /// Produce requests in flight per connection. Kafka's clients allow more than 5 only without idempotence.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=64))]
     in_flight: u8,
+    /// The producers' linger.ms.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(..=1000))]
+    linger_ms: u64,
     /// Fill a batch before changing the partition, as producers do for records without a key.
     #[arg(long)]
     sticky: bool,

@@ -68,7 +68,8 @@ impl<'a> Producer<'a> {
         if work.sticky {
             schedule.sticky_records = (BATCH_BYTES_MAX / record_bytes).max(1) as u64;
         }
-        let (id, epoch, accumulator) = (ProducerId(id), ProducerEpoch(epoch), Accumulator::new(schedule, record_bytes));
+        let (id, epoch) = (ProducerId(id), ProducerEpoch(epoch));
+let accumulator = Accumulator::new(schedule, record_bytes, Duration::from_millis(work.linger_ms));
         let sequences = vec![0; route.partitions.len()];
         Ok(Self { work, route, connection, id, epoch, schedule, accumulator, sequences, unsent: records })
     }
