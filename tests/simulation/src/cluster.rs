@@ -269,8 +269,15 @@ impl Cluster {
                 let surviving = state.replicas.iter().flat_map(|id| losses::surviving(self.node(*id), &name));
                 let is_committed = |batch: &Batch| history.committed.get(&batch.offset) == Some(batch);
                 // The retry of a lost batch can get its old offset again, and is not committed yet.
-                let surviving = surviving.filter(|(_, epoch)| *epoch < state.leader_epoch.0);
-                surviving.map(|(batch, _)| batch).filter(is_committed).max_by_key(|batch| batch.offset)
+                let mut surviving = Vec::from_iter(surviving.filter(|(_, epoch)| *epoch < state.leader_epoch.0));
+                // Likewise, a former leader's diverged batch can have the offset at which its retry was committed.
+                surviving.sort_by_key(|(batch, epoch)| (batch.offset, -epoch));
+                let mut latest_epoch = i32::MIN;
+                surviving.retain(|(_, epoch)| {
+                    latest_epoch = latest_epoch.max(*epoch);
+                    *epoch == latest_epoch
+                });
+                surviving.into_iter().map(|(batch, _)| batch).rfind(is_committed)
             }
         };
         let Some(batch) = last.filter(|batch| batch.offset >= history.deleted_before) else { return };
