@@ -1,9 +1,9 @@
 //! `capacity`: the highest rate of `steady` at which the end-to-end p99 stays under a limit.
 
-use crate::page_cache;
 use super::steady::{DROPPED, GENERATOR_BUSY, Steady, seconds};
 use super::{Ground, Measured, Unit, Work, overload};
 use crate::load::{Gate, ms};
+use crate::page_cache;
 use crate::schedule::Share;
 use crate::target::{Gauge, Meter, Target};
 use std::collections::BTreeMap;

@@ -2,10 +2,26 @@
 //! subcommand, and as the keys of a campaign's file.
 
 mod batches;
+mod capacity;
+mod cold;
+mod commits;
+mod compaction;
+mod connect;
+mod end_to_end;
+mod fetch;
+mod heartbeats;
+mod idle;
+mod loading;
 mod member;
 mod overload;
 mod paced;
+mod partitions;
+mod produce;
+mod rebalance;
+mod small;
+mod steady;
 mod tail;
+mod transactions;
 
 pub use batches::NoGate;
 pub use capacity::{CAPACITY, DISK_AT_LIMIT, GENERATOR_AT_LIMIT};
@@ -186,11 +202,9 @@ impl Workload {
     }
 }
 
-/// Declares the modules and the enum of all workloads.
+/// Declares the enum of all workloads. Their modules are declared above, because rustfmt finds none inside a macro.
 macro_rules! workloads {
     ($($(#[doc = $doc:literal])+ $(#[command($command:meta)])? $module:ident :: $name:ident,)+) => {
-        $(mod $module;)+
-
         /// The workloads.
         #[derive(clap::Subcommand, Clone, Debug)]
         pub enum Workload {

@@ -9,9 +9,7 @@ use crate::target::Target;
 use crate::wire::Connection;
 use crate::{interrupt, kafka};
 use corelog::protocol::ApiKey;
-use corelog::protocol::messages::{
-    EndTxnRequest, EndTxnResponse, ProduceResponse,
-};
+use corelog::protocol::messages::{EndTxnRequest, EndTxnResponse, ProduceResponse};
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 use std::io;

@@ -69,7 +69,7 @@ impl<'a> Producer<'a> {
             schedule.sticky_records = (BATCH_BYTES_MAX / record_bytes).max(1) as u64;
         }
         let (id, epoch) = (ProducerId(id), ProducerEpoch(epoch));
-let accumulator = Accumulator::new(schedule, record_bytes, Duration::from_millis(work.linger_ms));
+        let accumulator = Accumulator::new(schedule, record_bytes, Duration::from_millis(work.linger_ms));
         let sequences = vec![0; route.partitions.len()];
         Ok(Self { work, route, connection, id, epoch, schedule, accumulator, sequences, unsent: records })
     }
