@@ -45,7 +45,7 @@ pub struct FollowerProgress {
     previous_fetch: Option<(Instant, Offset)>,
     /// It keeps pace and may join the ISR. The high watermark waits for it, or it would never be reached under load.
     joining: bool,
-    /// No earlier fetch takes it into the ISR: one may still have been waiting when its broker took it offline.
+    /// Fetches received before this time cannot add it to the ISR: they were sent before the replica went offline.
     joins_from: Instant,
     /// While it lacks committed records: when its log end offset last changed.
     progressed_at: Option<Instant>,

@@ -83,8 +83,8 @@ impl Epochs {
         after.checked_sub(1).and_then(|i| self.entries.get(i)).map(|e| e.epoch)
     }
 
-    /// Whether a batch of `epoch` at `offset` belongs to this log. If the entries were rebuilt from a damaged log, the next one
-    /// may start too late. Its leader wrote this log's later records, so that leader's earlier batches belong here too.
+    /// Whether a batch of `epoch` at `offset` belongs to this log. The next epoch counts too: its start offset may be too
+    /// high if it was read from a damaged log, and two logs that share an epoch have the same earlier records.
     pub(crate) fn admits(&self, epoch: LeaderEpoch, offset: Offset) -> bool {
         let after = self.entries.partition_point(|entry| entry.start <= offset);
         after == 0 || self.entries[after - 1..].iter().take(2).any(|entry| entry.epoch == epoch)
@@ -185,10 +185,7 @@ mod tests {
 
     #[test]
     fn a_batch_is_admitted_with_the_epoch_of_its_offset_or_the_next_entry() {
-        let mut epochs = Epochs::default();
-        for (epoch, start) in [(1, 10), (3, 20), (4, 30)] {
-            epochs.note(LeaderEpoch(epoch), Offset(start));
-        }
+        let epochs = of(&[(1, 10), (3, 20), (4, 30)]);
         let admitted = |at| Vec::from_iter((0..6).filter(|epoch| epochs.admits(LeaderEpoch(*epoch), Offset(at))));
         assert_eq!([19, 20, 30].map(admitted), [vec![1, 3], vec![3, 4], vec![4]]);
         assert_eq!(admitted(9).len(), 6, "nothing is known before the first entry");

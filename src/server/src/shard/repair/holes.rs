@@ -5,7 +5,7 @@
 //! - Offsets are given up only when every other replica has answered that it lacks them, also in its stray logs.
 //! - Compacted ranges of two replicas are not mixed while the leader is healthy: one may have a record whose tombstone the
 //!   other has removed. Such a log is rebuilt instead.
-//! - So is a log whose leader epochs contradict the leader's batches, as when they were read from its damaged segments.
+//! - A log is also rebuilt if its leader epochs contradict a healthy leader's batches.
 
 use super::faults::{announce, clear_fault};
 use super::sources::{self, Answer};
