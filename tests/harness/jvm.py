@@ -9,7 +9,7 @@ import zipfile
 from functools import cache
 from pathlib import Path
 
-from .paths import KAFKA_JARS, LOG4J, TARGET, TOOLS, TOOLS_RELEASE
+from .paths import KAFKA_JARS, LOG4J, RELOAD4J, TARGET, TOOLS, TOOLS_RELEASE
 from .process import free_port, run
 
 CACHE = TARGET / "test-jvm"
@@ -49,7 +49,7 @@ def _compiled(source, jars):
 
 
 def _logging(level):
-    return [f"-Dlevel={level}", f"-Dlog4j2.configurationFile={LOG4J}"]
+    return [f"-Dlevel={level}", f"-Dlog4j2.configurationFile={LOG4J}", f"-Dlog4j.configuration={RELOAD4J.as_uri()}"]
 
 
 @cache

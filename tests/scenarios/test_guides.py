@@ -10,12 +10,12 @@ from kafka import KafkaProducer
 from test_cluster_setup import HOSTS, ON_THE_WORKSTATION, add_machine, follow
 
 from harness import manual
-from harness.connect import properties_file
-from harness.jvm import java, kafka
+from harness.jvm import java
 from harness.node import Node
 from harness.observe import eventually
 from harness.paths import CORELOG, ROOT
-from harness.process import Running, free_port, run, until_listens
+from harness.process import free_port, run
+from harness.zookeeper import zookeeper
 
 pytestmark = pytest.mark.corelog
 
@@ -61,20 +61,14 @@ def test_replacing_a_kafka_node_and_going_back(node):
 
 def test_converting_a_broker_that_runs_on_zookeeper(node):
     page, port = "docs/start/ZOOKEEPER.md", free_port()
-    settings = {"dataDir": node.directory / "zookeeper", "clientPort": port, "clientPortAddress": "127.0.0.1", "admin.enableServer": "false"}
     node.release = "3.9.1"
     node.properties = {"broker.id": 7, "zookeeper.connect": f"127.0.0.1:{port}", "listeners": f"PLAINTEXT://{node.address}", "log.dirs": node.data}
     node.write()
-    file = properties_file(node.directory / "zoo.cfg", settings)
-    zookeeper = Running(kafka(node.release, "org.apache.zookeeper.server.ZooKeeperServerMain", file), "ZooKeeper")
-    try:
-        until_listens(port, zookeeper.process, zookeeper.__str__, within=60, pause=0.1)
+    with zookeeper(node.directory, port):
         tool(node.start("apache-kafka"), "topics", "--create", "--config", "retention.ms=-1")
         tool(node, "console-producer", input="one\n")
         manual.follow(page, "save", node.directory, {"localhost:9092": node.address})
         node.stop()
-    finally:
-        zookeeper.kill()
     manual.follow(page, "convert", node.directory)
     assert read(node.start("corelog", "corelog.admin.listener="), 1) == ["one"]
     assert "retention.ms=-1" in tool(node, "topics", "--describe")

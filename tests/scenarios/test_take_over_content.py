@@ -2,14 +2,14 @@
 
 import os
 import re
-import subprocess
 import time
 
 import pytest
 
 from harness.node import Node, kafka
 from harness.paths import CORELOG, LONG, SCRATCH, TOOLS_RELEASE
-from harness.process import die_with_us, run
+from harness.process import run
+from harness.zookeeper import zookeeper
 
 pytestmark = pytest.mark.corelog
 
@@ -172,7 +172,7 @@ def test_dump_log_prints_what_kafkas_tool_prints(make_node):
 
 
 class ZooKeeperNode(Node):
-    """A broker of the time of ZooKeeper, with the ZooKeeper it needs."""
+    """A broker that expects ZooKeeper on the port after its own."""
 
     def __init__(self, directory):
         super().__init__(directory, release="3.9.1")
@@ -185,16 +185,6 @@ class ZooKeeperNode(Node):
         self.properties["log.dirs"] = f"{self.data},{self.data}2"
         self.write()
 
-    def start_zookeeper(self):
-        file = self.directory / "zoo.cfg"
-        file.write_text(
-            f"dataDir={self.directory}/zookeeper\nclientPort={self.port + 1}\nclientPortAddress=127.0.0.1\n"
-            "admin.enableServer=false\n"
-        )
-        command = kafka(self.release, "org.apache.zookeeper.server.quorum.QuorumPeerMain", str(file))
-        with open(self.log, "ab") as log:
-            self.zookeeper = subprocess.Popen(die_with_us(command), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("ids", [pytest.param("with ids", marks=pytest.mark.long), "without ids"])
@@ -202,17 +192,16 @@ def test_a_zookeeper_era_node_becomes_a_kraft_node(request, ids):
     """Two log dirs of Kafka 3.9 with ZooKeeper: refused, explained, taken over, served, and handed to Kafka as KRaft."""
     name = re.sub(r"\W+", "-", request.node.name).strip("-")
     node = ZooKeeperNode(SCRATCH / f"{name}-{time.time_ns()}")
-    node.start_zookeeper()
     try:
-        node.start("kafka")
-        node.tell("seed", release="3.9.1")
-        before = node.tell("look", release="3.9.1")
-        describe = ["--bootstrap-server", node.address, "--describe"]
-        topics = node.directory / "topics.txt"
-        topics.write_text(run(kafka("3.9.1", "org.apache.kafka.tools.TopicCommand", *describe)).out)
-        configured = node.topics()
-        node.stop()
-        node.zookeeper.kill()
+        with zookeeper(node.directory, node.port + 1):
+            node.start("kafka")
+            node.tell("seed", release="3.9.1")
+            before = node.tell("look", release="3.9.1")
+            describe = ["--bootstrap-server", node.address, "--describe"]
+            topics = node.directory / "topics.txt"
+            topics.write_text(run(kafka("3.9.1", "org.apache.kafka.tools.TopicCommand", *describe)).out)
+            configured = node.topics()
+            node.stop()
         if ids == "without ids":
             for path in node.directory.glob("data*/*/partition.metadata"):
                 path.unlink()
@@ -243,6 +232,5 @@ def test_a_zookeeper_era_node_becomes_a_kraft_node(request, ids):
         assert node.tell("look") == after
         node.stop()
     finally:
-        node.zookeeper.kill()
         if node.process and node.process.poll() is None:
             node.kill()
