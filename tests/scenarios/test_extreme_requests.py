@@ -90,6 +90,20 @@ def test_no_request_takes_a_broker_down(make_broker, seed, user):
     observe.eventually(lambda: grown() < 48, "resident memory returns")
 
 
+def test_a_request_waits_for_more_than_32767_share_partitions(make_broker):
+    """glommio allows a task only that many wakers. The sweep seldom has a share group when it comes to this API."""
+    node = CappedNode(make_broker(), share_coordinator_state_topic_replication_factor=1, share_coordinator_state_topic_min_isr=1)
+
+    def alter_offsets(count):
+        topics = [{"TopicName": "t", "Partitions": [{"PartitionIndex": 0, "StartOffset": 0}] * count}]
+        response = node.admin.ask(91, 0, GroupId="g", Topics=topics)
+        assert response, "the connection was closed"
+        return {partition["ErrorCode"] for topic in response["Responses"] for partition in topic["Partitions"]}
+
+    observe.eventually(lambda: alter_offsets(1) == {0}, "the share coordinator has loaded")
+    assert alter_offsets(33_000) == {0}
+
+
 def test_no_request_of_a_user_without_rights_takes_a_controller_down(make_cluster, seed):
     cluster = make_cluster(controllers=[CORELOG], **sasl.AUTHORIZER, super_users="User:ANONYMOUS", connection_failed_authentication_delay_ms=0,
                            controller_listener_names="CONTROLLER,USERS", listener_security_protocol_map="CONTROLLER:PLAINTEXT,USERS:SASL_PLAINTEXT")

@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::sync::{self, Arc};
+use std::task::{Context, Poll, Wake, Waker};
 
 struct Slot<T> {
     value: Option<T>,
@@ -190,11 +191,36 @@ impl Drop for Guard<'_> {
     }
 }
 
+/// Up to so many joined futures clone the task's own waker. The margin is for nested joins.
+const DIRECT_WAKERS_MAX: usize = 64;
+
+/// Lets any number of futures share one clone of a task's waker. glommio counts those clones in 16 bits, and panics on
+/// overflow.
+struct SharedWaker(Waker);
+
+impl SharedWaker {
+    /// Reuses `last`, so that `will_wake` holds between polls. It is weak because a task must not keep itself alive.
+    fn for_task(task: &Waker, last: &mut sync::Weak<Self>) -> Waker {
+        let shared = last.upgrade().filter(|it| it.0.will_wake(task)).unwrap_or_else(|| Arc::new(Self(task.clone())));
+        *last = Arc::downgrade(&shared);
+        shared.into()
+    }
+}
+
+impl Wake for SharedWaker {
+    fn wake(self: Arc<Self>) {
+        self.0.wake_by_ref();
+    }
+}
+
 /// Runs futures side by side: all are polled from the first poll on, the answers come in the
 /// order of the futures.
 pub async fn join_all<F: Future + Unpin>(mut futures: Vec<F>) -> Vec<F::Output> {
     let mut answers: Vec<Option<F::Output>> = futures.iter().map(|_| None).collect();
+    let mut last_shared = sync::Weak::new();
     std::future::poll_fn(|cx| {
+        let shared = (futures.len() > DIRECT_WAKERS_MAX).then(|| SharedWaker::for_task(cx.waker(), &mut last_shared));
+        let cx = &mut Context::from_waker(shared.as_ref().unwrap_or(cx.waker()));
         let mut waiting = false;
         for (future, answer) in futures.iter_mut().zip(answers.iter_mut()).filter(|(_, a)| a.is_none()) {
             match Pin::new(future).poll(cx) {
@@ -214,6 +240,30 @@ mod tests {
 
     fn poll_once<F: Future>(f: &mut Pin<&mut F>) -> Poll<F::Output> {
         f.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+    }
+
+    #[test]
+    fn a_large_join_holds_one_clone_of_the_latest_waker() {
+        use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+        #[derive(Default)]
+        struct Task(AtomicBool);
+        impl Wake for Task {
+            fn wake(self: Arc<Self>) {
+                self.0.store(true, Relaxed);
+            }
+        }
+
+        let (senders, receivers): (Vec<_>, Vec<_>) = (0..40_000).map(|_| oneshot()).unzip();
+        let mut joined = std::pin::pin!(join_all(receivers));
+        assert!(poll_once(&mut joined).is_pending());
+        let task = Arc::new(Task::default());
+        assert!(joined.as_mut().poll(&mut Context::from_waker(&task.clone().into())).is_pending());
+        assert_eq!(Arc::strong_count(&task), 2);
+        senders.into_iter().zip(0..).for_each(|(sender, value)| sender.send(value));
+        assert!(task.0.load(Relaxed));
+        assert_eq!(Arc::strong_count(&task), 1);
+        assert_eq!(poll_once(&mut joined), Poll::Ready((0..40_000).map(Ok).collect()));
     }
 
     #[test]
