@@ -40,7 +40,12 @@ def fetch(cluster, broker, topic, version=12, **fields):
 
 def delete_records(cluster, topic, offset):
     topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": offset}]}]
-    result = cluster.ask(21, 2, cluster.wait_for_leader(topic), Topics=topics, TimeoutMs=30000)["Topics"][0]["Partitions"][0]
+    leader = cluster.wait_for_leader(topic)
+    # Kafka can miss a follower's fetch that arrives while it parks the request. Only another request then sees the low watermark.
+    for timeout in [3000] * 10 if leader.kind == JAVA else [30000]:
+        result = cluster.ask(21, 2, leader, Topics=topics, TimeoutMs=timeout)["Topics"][0]["Partitions"][0]
+        if result["ErrorCode"] != TIMED_OUT:
+            break
     return result["ErrorCode"], result["LowWatermark"]
 
 

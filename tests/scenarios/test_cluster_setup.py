@@ -224,8 +224,14 @@ def test_apache_kafka_runs_on_the_same_files(network):
     steps = workstation.shell("corelog cluster-setup create localhost localhost localhost").out
     kafka = shlex.join(java("kafka.Kafka", level="WARN"))
     follow(network, re.sub(r"(?m)^  corelog (?=\S+node-[12]/server.properties)", f"  {kafka} ", steps), only="^Node")
-    eventually(lambda: "3 brokers" in workstation.shell("kcat -F cluster/admin.kcat -L", check=False).out, "all brokers", 150)
+    # Kafka refuses the SCRAM nonce of librdkafka before 2.6.1, so kcat asks corelog, and Java's clients ask Kafka.
+    eventually(lambda: "3 brokers" in workstation.shell("kcat -F cluster/admin.kcat -b localhost:9112 -L", check=False).out, "all brokers", 150)
     follow(network, workstation.shell("corelog cluster-setup add-user shop").out)
-    tool(network, "topics", "--create --topic TOPIC", server="localhost:9092")
-    eventually(lambda: workstation.succeeds("echo hello | kcat -F cluster/users/shop.kcat -P -t TOPIC"), "the user may write")
-    assert workstation.shell("kcat -F cluster/users/shop.kcat -C -t TOPIC -c 1").out == "hello\n"
+    tool(network, "topics", "--create --topic TOPIC --replica-assignment 1:2:3", server="localhost:9092")
+
+    def as_shop(name, *arguments, **options):
+        common = ["--bootstrap-server", "localhost:9092", "--command-config", "cluster/users/shop.properties", "--topic", "TOPIC"]
+        return run(workstation.command(*tool_command(name, *common, *arguments)), **options)
+
+    eventually(lambda: as_shop("kafka-console-producer", "--sync", input="hello\n", check=False).code == 0, "the user may write")
+    assert as_shop("kafka-console-consumer", "--from-beginning", "--max-messages", "1", "--group", "GROUP").out == "hello\n"
