@@ -67,6 +67,11 @@ def health(node):
     return json.loads(get(node, "/health")[1])
 
 
+def catalog(root, subject="*"):
+    """The content of each file of the catalog. A name with `#` is an unfinished write, which a restore does not see."""
+    return {file: file.read_bytes() for file in sorted(root.glob(f"corelog/catalog/v2/{subject}.*")) if "#" not in file.name}
+
+
 class Topic:
     """A tiered topic of one partition, whose record at each offset has `value` and `timestamp` of that offset."""
 

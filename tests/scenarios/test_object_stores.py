@@ -20,6 +20,7 @@ from harness.observe import ADMIN, eventually, get, metric
 from harness.paths import CORELOG, KAFKA_JARS, LONG, ROOT, SCRATCH, TOOLS
 from harness.process import run
 from harness.registry import REGISTRY, Registry, record, send
+from harness.tiered import catalog
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 
 pytestmark = pytest.mark.corelog
@@ -374,7 +375,7 @@ def test_a_restore_keeps_the_old_retention_and_leaves_the_topics_of_another_clus
         create_topic(old, "t", **TIERED)
         produce(old, values(megabytes))
         ends[cluster_id] = until_only_the_active_segment_is_local(old)
-        eventually(lambda: not catalog_ms or any(tmp_path.glob(f"corelog/catalog/v2/cluster.{cluster_id}.*")), "the catalog", WITHIN)
+        eventually(lambda: not catalog_ms or catalog(tmp_path, f"cluster.{cluster_id}"), "the catalog", WITHIN)
         old.kill()
     first, _, without_catalog = ends
     new = make_broker(**QUICK, corelog_remote_url=url, log_retention_ms=1)
@@ -385,14 +386,9 @@ def test_a_restore_keeps_the_old_retention_and_leaves_the_topics_of_another_clus
     assert consume(new) == values(2)[: ends[first]]
 
 
-def published(root, subject):
-    """The versions of a part of the catalog, without the files that are being written."""
-    return [file.read_bytes() for file in sorted(root.glob(f"corelog/catalog/v2/{subject}.*")) if "#" not in file.name]
-
-
 def test_a_restore_brings_back_the_latest_schemas_and_offsets(make_broker, tmp_path):
     properties, url = {**QUICK, **REGISTRY, "corelog.remote.url": tmp_path.as_uri()}, tmp_path.as_uri()
-    written = lambda subject: b"".join(published(tmp_path, subject))
+    written = lambda subject: b"".join(catalog(tmp_path, subject).values())
     old = make_broker(**properties).start(until="ready")
     create_topic(old, "t", **TIERED)
     produce(old, values(2))
@@ -409,7 +405,7 @@ def test_a_restore_brings_back_the_latest_schemas_and_offsets(make_broker, tmp_p
     versions = registry.versions(deleted=True)
     old.kill()
     new = make_broker(**properties)
-    copy = next(file for file in tmp_path.glob("corelog/catalog/v2/schemas.*") if b"second" in file.read_bytes())
+    copy = next(file for file, content in catalog(tmp_path, "schemas").items() if b"second" in content)
     intact = copy.read_bytes()
     copy.write_bytes(intact[:-1])
     report = restore(new, url, "--dry-run").out
@@ -424,7 +420,7 @@ def test_a_restore_brings_back_the_latest_schemas_and_offsets(make_broker, tmp_p
 @pytest.mark.parametrize("damage", ["flipped", "lost"])
 def test_damaged_schemas_do_not_replace_their_copy(make_broker, tmp_path, damage):
     broker = make_broker(**QUICK, **ADMIN, **REGISTRY, corelog_remote_url=tmp_path.as_uri()).start(until="ready")
-    copied = lambda: b"".join(published(tmp_path, "schemas"))
+    copied = lambda: b"".join(catalog(tmp_path, "schemas").values())
     error = lambda: json.loads(get(broker, "/health")[1]).get("remote_storage", {}).get("error") or ""
     log = broker.data / "_schemas-0" / f"{0:020}.log"
     create_topic(broker, "t", **TIERED)

@@ -17,7 +17,7 @@ from harness.logs import read
 from harness.observe import ADMIN, metric
 from harness.paths import CORELOG, ROOT
 from harness.process import run
-from harness.tiered import EARLIEST, EARLIEST_LOCAL, LATEST, QUICK, Standalone, Topic, health, plugin_properties, value
+from harness.tiered import EARLIEST, EARLIEST_LOCAL, LATEST, QUICK, Standalone, Topic, catalog, health, plugin_properties, value
 
 pytestmark = pytest.mark.corelog
 PAGE = ROOT / "docs/operate/TIERED_DISASTERS.md"
@@ -71,10 +71,6 @@ def remote_error(node):
 
 def wait_for_error(node, text):
     wait_for(lambda: text in remote_error(node), lambda: f"{text!r} in {remote_error(node)!r}", 60)
-
-
-def catalog(root):
-    return {file.name: file.read_bytes() for file in root.glob("corelog/catalog/v2/*") if "#" not in file.name}
 
 
 def wait_for_catalog(root, text):
