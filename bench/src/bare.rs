@@ -3,6 +3,7 @@
 use crate::bare_broker::{BareBroker, Response};
 use crate::bare_logs::Logs;
 use crate::child::{Kind, ServeArgs};
+use crate::interrupt;
 use crate::page_cache::unlinked_file;
 use bytes::BytesMut;
 use io_uring::types::{BufRingEntry, Fd, Timespec};
@@ -120,7 +121,12 @@ pub fn serve_on(listener: &TcpListener, args: &ServeArgs, peers: &[SocketAddr]) 
         server.start_fetch_timer();
     }
     loop {
-        server.ring.submit_and_wait(1)?;
+        match server.ring.submit_and_wait(1) {
+            Ok(_) => {}
+            // Stopping and continuing the process interrupts the wait too.
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => interrupt::check()?,
+            Err(error) => return Err(error),
+        }
         loop {
             let next = server.ring.completion().next();
             let Some(cqe) = next else { break };
