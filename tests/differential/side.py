@@ -2,6 +2,7 @@
 
 import time
 
+from harness.process import until_threads_are_idle
 from harness.wire import Connection
 
 from .names import Names
@@ -31,14 +32,21 @@ def has_error(answer, code):
 
 
 class Side:
-    def __init__(self, address, follows=False):
+    def __init__(self, address, follows=False, pid=None):
         """`follows`: the node's broker learns later what its controller has decided (Apache Kafka); the controller
         listens at the port after the broker's."""
-        self.address, self.follows = address, follows
+        self.address, self.follows, self.pid = address, follows, pid
         self.control = Connection(address)
         if follows:
             host, port = address.rsplit(":", 1)
             self.controller = Connection(f"{host}:{int(port) + 1}")
+
+    def pause(self, seconds):
+        """For background work that no response shows. With a `pid`, the time in which the broker is busy or stalled does not count."""
+        for _ in range(round(seconds / 0.01)):
+            time.sleep(0.01)
+            if self.pid:
+                until_threads_are_idle(self.pid)
 
     def versions(self):
         answer = self.control.ask(18, 3, ClientSoftwareName="differential", ClientSoftwareVersion="1")
@@ -90,7 +98,7 @@ class Side:
             found = self.control.ask(65, 0, TransactionalIds=[transactional_id])["TransactionStates"]
             if not any(state["TransactionState"].startswith("Prepare") for state in found):
                 return
-            time.sleep(0.01)
+            self.pause(0.01)
 
     def created(self, connection, names):
         """Waits until the topics that a request has created are known where it came from; those that could not be are
@@ -99,7 +107,7 @@ class Side:
             topics = connection.ask(3, 9, Topics=[dict(Name=name) for name in names], AllowAutoTopicCreation=False)["Topics"]
             if not any(topic["ErrorCode"] in CREATED_LATER for topic in topics):
                 break
-            time.sleep(0.02)
+            self.pause(0.02)
         if self.follows:
             time.sleep(0.2)
         self.catch_up()
@@ -119,7 +127,7 @@ class Side:
                     again = has_error(answer, CONCURRENT_TRANSACTIONS) or key == 22 and has_error(answer, LOADING)
                     if not (again or self.follows and has_error(answer, NOT_LEADER)):
                         break
-                    time.sleep(0.1)
+                    self.pause(0.1)
                     answer = connection.ask(key, version, **names.resolve(body))
             except TimeoutError:
                 answer = {"no answer": True}
@@ -136,10 +144,10 @@ class Side:
                 self.settle(body["TransactionalId"])
             elif key == 68 and answer["ErrorCode"] == 0 and body.get("SubscribedTopicRegex"):
                 # Patterns are looked up beside the heartbeats.
-                time.sleep(0.1)
+                self.pause(0.1)
             elif key == 76 and answer["ErrorCode"] == 0 and body["GroupId"].startswith(PREFIX):
                 # The state of its partitions is made beside the heartbeats: without it nobody gets them.
-                time.sleep(0.1)
+                self.pause(0.1)
             elif key == 88 and answer["ErrorCode"] == 0 and any(status["StatusCode"] == MISSING_INTERNAL_TOPICS for status in answer["Status"] or ()):
                 self.created(connection, [topic["Name"] for part in body["Topology"]["Subtopologies"] for topic in part["StateChangelogTopics"] + part["RepartitionSourceTopics"]] if body.get("Topology") else [])
             elif key in CHANGING:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from .jvm import java, kafka
 from .paths import BROKER, CORELOG, NODE_RELEASE
-from .process import Late, die_with_us, free_port, run, until_listens, until_nobody_listens, until_logs
+from .process import Late, die_with_us, free_port, run, until_listens, until_nobody_listens, until_logs, until_threads_are_idle
 
 IS_CORELOG = BROKER == "corelog"
 #: Apache Kafka takes its time
@@ -83,7 +83,7 @@ class Broker:
         return [*limits, *self.prefix, *argv]
 
     def start(self, until=None, **properties):
-        """Starts it and returns when it accepts connections, or has logged `until`; further properties stay for later
+        """Starts it and returns when it is ready, or has logged `until`; further properties stay for later
         starts."""
         logged = self.log.stat().st_size if self.log.exists() else 0
         self.properties.update({key.replace("_", "."): str(value) for key, value in properties.items()})
@@ -95,6 +95,9 @@ class Broker:
             until_logs(until, self.log, logged, self.process, within=START_DEADLINE)
             return self
         until_listens(self.port, self.process, self.tail, within=START_DEADLINE, pause=0.005 if IS_CORELOG else 0.1)
+        # The first core listens before the node is ready. Without the banner, the log has another level, format or place.
+        if "[corelog.broker.banner] INFO" in self.read_log(logged):
+            until_logs("INFO ready\n", self.log, logged, self.process, within=START_DEADLINE)
         return self
 
     def running(self):
@@ -120,8 +123,14 @@ class Broker:
         self.stop()
         return self.start(**properties)
 
+    def read_log(self, position=0):
+        """All that was logged so far, from this byte on. corelog queues its lines, so the file can lag behind a response."""
+        if self.running():
+            until_threads_are_idle(self.pid, "log")
+        return self.log.read_bytes()[position:].decode(errors="replace")
+
     def tail(self, lines=30):
-        return "\n".join(self.log.read_text(errors="replace").splitlines()[-lines:]) if self.log.exists() else ""
+        return "\n".join(self.read_log().splitlines()[-lines:]) if self.log.exists() else ""
 
     def cpu_seconds(self):
         with open(f"/proc/{self.pid}/stat") as stat:

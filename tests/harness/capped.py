@@ -68,7 +68,7 @@ class CappedNode:
         return observe.metric(self.broker, name, **labels)
 
     def until_logs(self, text: str) -> None:
-        observe.eventually(lambda: text in self.broker.log.read_text(), f"{text} in the log")
+        observe.eventually(lambda: text in self.broker.read_log(), f"{text} in the log")
 
     def peak_mib(self) -> int:
         return int(re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{self.broker.pid}/status").read_text())[1]) >> 10

@@ -21,7 +21,7 @@ def eventually(look, what, within=30):
 
 
 def admin_port(broker):
-    return int(eventually(lambda: re.findall(r":(\d+)/metrics", broker.log.read_text()), "the admin listener")[-1])
+    return int(eventually(lambda: re.findall(r":(\d+)/metrics", broker.read_log()), "the admin listener")[-1])
 
 
 def get(broker, path, authorization=None, tls=None):

@@ -1,13 +1,16 @@
 """Programs: run to their end, or watched line by line while they run. Every wait has a deadline."""
 
+import contextlib
 import os
 import random
+import re
 import socket
 import subprocess
 import threading
 import time
 from collections import deque
 from dataclasses import dataclass
+from pathlib import Path
 
 
 class Late(AssertionError):
@@ -171,6 +174,16 @@ def until_logs(text, log, position, process, *, within):
     while text.encode() not in log.read_bytes()[position:]:
         assert process.poll() is None and time.monotonic() < end, f"{text!r} is not in {log}"
         time.sleep(0.001)  # a file has no event to wait for
+
+
+def until_threads_are_idle(pid, name=".*", within=10):
+    """Returns when each thread whose name matches was seen asleep. Gives up silently, because a busy thread may never sleep."""
+    end = time.monotonic() + within
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                while re.search(rf"\({name}\) [RD]", (thread / "stat").read_text()) and time.monotonic() < end:
+                    time.sleep(0.001)  # a thread's state has no event to wait for
 
 
 def until_nobody_listens(port, within=10):

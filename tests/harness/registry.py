@@ -31,7 +31,7 @@ def basic(user, password=None):
 
 class Registry:
     def __init__(self, broker=None, headers=(), tls=None, port=None):
-        since_start = lambda: broker.log.read_text().rsplit("[corelog.broker.banner] INFO corelog ", 1)[-1]
+        since_start = lambda: broker.read_log().rsplit("[corelog.broker.banner] INFO corelog ", 1)[-1]
         logged = lambda: re.findall(r"schema registry on \S+:(\d+)", since_start())
         self.port = port or int(eventually(logged, "the registry's listener")[-1])
         self.headers, self.tls = dict(headers), tls

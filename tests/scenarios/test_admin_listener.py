@@ -40,7 +40,7 @@ def test_the_token_or_the_password_lets_in_and_nothing_else(make_broker):
     broker.restart(until="ready", corelog_admin_health_public="true")
     assert len(audit_lines(audit_file(broker), event="login_failed", listener="corelog.admin")) == len(wrong) + 1
     assert [get(broker, path)[0] for path in ("/health", "/metrics")] == [200, 401]
-    assert "s3cre" not in broker.log.read_text() + audit_file(broker).read_text()
+    assert "s3cre" not in broker.read_log() + audit_file(broker).read_text()
 
 
 def test_tls_with_the_brokers_key_store_follows_its_renewal(make_broker, tmp_path):
@@ -64,14 +64,14 @@ def test_stores_of_its_own_and_client_certificates(make_broker, tmp_path):
         get(broker, "/health", tls=tls)
     tls.load_cert_chain(ca.issue("prometheus").pem)
     assert get(broker, "/health", tls=tls)[0] == 200
-    assert PASSWORD not in described(broker) and "unknown keys" not in broker.log.read_text()
+    assert PASSWORD not in described(broker) and "unknown keys" not in broker.read_log()
 
 
 @pytest.mark.parametrize("host, warns", [("127.0.0.1", False), ("0.0.0.0", True)])
 def test_an_open_listener_serves_and_warns_off_the_loopback_address(make_broker, host, warns):
     broker = make_broker(corelog_admin_listener=f"{host}:0").start(until="ready")
     assert get(broker, "/metrics")[0] == 200
-    assert ("from other machines without authentication" in broker.log.read_text()) == warns
+    assert ("from other machines without authentication" in broker.read_log()) == warns
 
 
 @pytest.mark.parametrize("host, hosts, foreign", [("127.0.0.1", "", 403), ("127.0.0.1", "*", 200), ("0.0.0.0", "", 200), ("0.0.0.0", "known.example", 403)])
@@ -105,6 +105,6 @@ def test_what_would_leave_it_open_refuses_the_start(make_broker, key, value, rea
 def test_it_does_not_share_the_port_of_a_kafka_listener(make_broker):
     broker = make_broker()
     broker.start(**{"corelog.admin.listener": broker.address})
-    eventually(lambda: f"cannot open corelog.admin.listener={broker.address}" in broker.log.read_text(), "the warning")
+    eventually(lambda: f"cannot open corelog.admin.listener={broker.address}" in broker.read_log(), "the warning")
     # The kernel would spread the connections over both listeners.
     assert all("log.dirs" in described(broker) for _ in range(20))

@@ -166,7 +166,7 @@ def test_lost_lines_are_counted_and_told(make_broker, tmp_path):
     create(broker, "c")
     broker.stop()
     assert [(it["event"], it.get("count")) for it in audit_lines(file)] == [("lost", 2), ("changed", None)]
-    assert f"{file} cannot be written" in broker.log.read_text()
+    assert f"{file} cannot be written" in broker.read_log()
 
 
 @pytest.mark.parametrize("path, reason", [("missing/audit", "No such file"), ("data", "not a regular file"), ("data/audit/file", "read as a partition")])

@@ -114,7 +114,7 @@ def test_idle_with_a_thousand_connections_costs_no_cpu(make_broker):
 
 def test_start_tells_what_it_is_and_sigterm_ends_it_with_0(make_broker):
     broker = make_broker().start()
-    said = broker.log.read_text()
+    said = broker.read_log()
     cluster = re.search(r"cluster\.id=(\S{22})", (broker.data / "meta.properties").read_text()).group(1)
     for fact in (broker.address, cluster, str(broker.data)):
         assert fact in said, said

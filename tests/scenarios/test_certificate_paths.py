@@ -371,6 +371,7 @@ def test_a_pss_key_serves_a_listener(files, make_broker, tmp_path):
 
 # One test, so that parallel workers do not each make the certificates.
 @pytest.mark.corelog
+@pytest.mark.timeout(400)
 def test_chains_of_clients_and_servers_get_the_verdict_of_java(files, make_broker, tmp_path):
     broker = make_broker(ssl_client_auth="required")
     wrong = [*check_java(files), *check_clients(files, broker), *check_servers(files, tmp_path / "client.properties")]

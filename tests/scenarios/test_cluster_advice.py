@@ -12,7 +12,7 @@ pytestmark = pytest.mark.corelog
 
 
 def wait_for_line(node, text):
-    wait_for(lambda: text in node.log.read_text(), f"node {node.id} logs {text!r}", within=60)
+    wait_for(lambda: text in node.read_log(), f"node {node.id} logs {text!r}", within=60)
 
 
 def test_those_who_wait_for_a_standalone_node_name_the_key_that_opens_its_listener(make_cluster, tmp_path):
@@ -40,7 +40,7 @@ def test_a_denied_broker_and_its_controller_name_the_principal_and_super_users(m
         node.start(wait=False)
     wait_for_line(cluster[1], "denies ClusterAction to User:ANONYMOUS")
     wait_for_line(cluster[100], '"User:ANONYMOUS" is denied ClusterAction')
-    assert all("super.users" in node.log.read_text() for node in cluster.nodes)
+    assert all("super.users" in node.read_log() for node in cluster.nodes)
 
 
 def test_a_combined_node_names_the_missing_trust_store_and_does_not_doubt_its_mechanisms(make_cluster, tmp_path):
@@ -57,4 +57,4 @@ def test_a_combined_node_names_the_missing_trust_store_and_does_not_doubt_its_me
     assert said.code == 1 and "ssl.truststore.location is not set" in said.err, said
 
     node.start(**ca.trust_store())
-    assert "no effect" not in node.log.read_text()
+    assert "no effect" not in node.read_log()

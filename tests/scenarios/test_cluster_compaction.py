@@ -64,7 +64,7 @@ def compact_until(cluster, topic, condition, churn=None):
 
 
 def copies(broker, topic):
-    return sum("copying the leader's log again" in line and f"{topic}-0" in line for line in broker.log.read_text().splitlines())
+    return sum("copying the leader's log again" in line and f"{topic}-0" in line for line in broker.read_log().splitlines())
 
 
 @pytest.mark.parametrize("leave", ["stop", "freeze"])

@@ -46,7 +46,7 @@ def stored(cluster, topic):
 
 
 def crash_verdicts(cluster):
-    return sum(node.log.read_text().count("refuses the connections of other brokers") for node in cluster.controllers)
+    return sum(node.read_log().count("refuses the connections of other brokers") for node in cluster.controllers)
 
 
 def test_followers_pipeline_over_a_slow_link_and_java_nodes_get_plain_fetches(make_cluster):

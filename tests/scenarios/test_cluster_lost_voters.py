@@ -41,7 +41,7 @@ def segments(node):
 
 
 def said(node, text):
-    return text in node.log.read_text(errors="replace")
+    return text in node.read_log()
 
 
 def storage(node, *argv, check=True):

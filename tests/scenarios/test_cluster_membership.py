@@ -43,12 +43,12 @@ def filled(cluster, topic, replicas, **configs):
 
 def registrations(broker):
     """Broker epoch and last clean epoch of each."""
-    found = re.findall(r"registered with broker epoch (\d+) \(last clean epoch: (-?\d+)\)", broker.log.read_text())
+    found = re.findall(r"registered with broker epoch (\d+) \(last clean epoch: (-?\d+)\)", broker.read_log())
     return [(int(epoch), int(previous)) for epoch, previous in found]
 
 
 def wait_for_log(broker, text):
-    wait_for(lambda: text in broker.log.read_text(), lambda: f"{text!r} in:\n{broker.tail()}")
+    wait_for(lambda: text in broker.read_log(), lambda: f"{text!r} in:\n{broker.tail()}")
 
 
 def set_broker_config(cluster, broker, key, value):
@@ -72,7 +72,7 @@ def test_a_stop_hands_leaderships_over_and_a_start_sets_strays_aside(cluster):
     wait_for(lambda: list((cluster[100].data / METADATA).glob("*.checkpoint")), "a snapshot on the controller")
     shutil.rmtree(broker.data / METADATA)
     broker.start()
-    assert "loading the controller's metadata snapshot" in broker.log.read_text()
+    assert "loading the controller's metadata snapshot" in broker.read_log()
     assert registrations(broker)[-1][1] == registrations(broker)[-2][0]
     assert len(list(broker.data.glob("recreated-0.*-stray"))) == 1
     assert b"second" in cluster.wait_for_equal_replicas("recreated")[0]
@@ -127,14 +127,14 @@ def test_a_restart_takes_the_new_program_and_refuses_what_would_not_start(make_c
     node.file.write_text(good)
     install("exit 0")
     refused("is not corelog")
-    assert "stopping" not in node.log.read_text()
+    assert "stopping" not in node.read_log()
 
     install(f'echo "the new program holds" $(readlink /proc/$$/fd/* | grep -c -e : -e /data/); exec {paths.CORELOG} "$@"')
     corelog("restart", "--config", node.file)
     # No socket, ring or log is inherited; the shell has a pipe of its own.
-    assert re.search(r"the new program holds [012]\n", node.log.read_text()), node.tail()
+    assert re.search(r"the new program holds [012]\n", node.read_log()), node.tail()
     assert node.cluster.high_watermark("alone") == 1
-    assert len(set(re.findall(r"cores: \[.*\]", node.log.read_text()))) == 1
+    assert len(set(re.findall(r"cores: \[.*\]", node.read_log()))) == 1
     node.stop()
     refused("No running corelog")
 

@@ -71,8 +71,8 @@ def add_broker(cluster, kind=CORELOG, mechanism="PLAIN", **properties):
 
 
 def wait_for_line(node, text):
-    wait_for(lambda: text in node.log.read_text(), f"node {node.id} logs {text!r}", within=60)
-    assert SECRET not in node.log.read_text()
+    wait_for(lambda: text in node.read_log(), f"node {node.id} logs {text!r}", within=60)
+    assert SECRET not in node.read_log()
 
 
 def create(session, name):

@@ -122,7 +122,7 @@ def test_replicas_on_a_full_disk_give_way_and_return(disk, make_cluster, control
         wait_for(lambda: fetch_error() == NOT_LEADER_OR_FOLLOWER, "broker 1 refuses consumers", 30)
         write(cluster, "led", b"meanwhile")
         write(cluster, "followed", b"meanwhile")
-        assert "ISR expanded" not in cluster[2].log.read_text()
+        assert "ISR expanded" not in cluster[2].read_log()
         assert read(cluster, "single")[0] == b"before" and cluster.produce("single", [b"refused"]) == KAFKA_STORAGE_ERROR
         cluster.create_topic("new", [[1, 2, 3]])
         write(cluster, "new", b"meanwhile")
@@ -144,7 +144,7 @@ def test_replicas_on_a_disk_that_does_not_flush_give_way_and_return(slow_disk, m
         cluster.produce("flushed", [b"stuck"], timeout_ms=100)
         cluster.wait_for_leader("flushed", 2, via=cluster[2])
         write(cluster, "flushed", b"meanwhile", via=cluster[2])
-        wait_for(lambda: "log dir is stalled" in cluster[1].log.read_text(), "the log names the cause", 30)
+        wait_for(lambda: "log dir is stalled" in cluster[1].read_log(), "the log names the cause", 30)
     finally:
         slow_disk.device.process.send_signal(signal.SIGCONT)
     cluster.wait_for_isr("flushed")
@@ -167,7 +167,7 @@ def test_a_broker_is_fenced_while_a_frozen_file_system_blocks_one_of_its_cores(d
         data = [{"Name": "frozen", "PartitionData": [{"Index": on_core, "Records": cluster[1].batches("frozen")[0]}]}]
         with pytest.raises(ConnectionResetError):
             cluster.ask(0, 9, cluster[1], Acks=1, TimeoutMs=30000, TopicData=data)
-        wait_for(lambda: f"frozen-{on_core}/" in cluster[1].log.read_text(), "the log names the file", 30)
+        wait_for(lambda: f"frozen-{on_core}/" in cluster[1].read_log(), "the log names the file", 30)
         wait_for(lambda: cluster.unfenced(cluster[2]) == {2}, "broker 1 is fenced", 60)
         for partition in range(4):
             write(cluster, "frozen", b"meanwhile", partition, via=cluster[2])

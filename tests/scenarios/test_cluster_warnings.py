@@ -79,7 +79,7 @@ def test_three_standalone_formats_become_one_quorum_that_loses_and_regains_a_vot
         node.start()
     found = {node: warns(node, "other_cluster", status="degraded")["other_cluster"] for node in cluster.brokers}
     assert f"{second.controller_address} (the same cluster id" in found[first]["message"]
-    assert "Another cluster answers" in first.log.read_text()
+    assert "Another cluster answers" in first.read_log()
     page.open(Console(first).url()).sees("Degraded", f'{third.controller_address} (cluster id "{MARKUP}")')
     assert page.texts("main img") == []
 
@@ -118,12 +118,14 @@ def test_three_standalone_formats_become_one_quorum_that_loses_and_regains_a_vot
 def test_internal_topics_and_leaders_under_a_java_controller(make_cluster):
     cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[JAVA], corelog_shards=1, offsets_topic_replication_factor=1).start()
     node, always = cluster[1], "too_few_voters"
-    assert re.search("WARN.*__consumer_offsets with 1.*offsets.topic.replication.factor=", node.log.read_text())
+    assert re.search("WARN.*__consumer_offsets with 1.*offsets.topic.replication.factor=", node.read_log())
     assert "offsets.topic.replication.factor=3" in warns(node, always, "internal_topic_replicas")["internal_topic_replicas"]["advice"]
     assert [(voter["id"], voter["state"]) for voter in health(node)["voters"]] == [(100, "leader")]
 
     cluster.create_topic("t", [[1, 2, 3]] * 24)
     commit(cluster.brokers, "group", t=0)
+    # The problem keeps its name, so only its message shows that the node has looked again.
+    wait_for(lambda: "__consumer_offsets has 1" in str(health(node)["warnings"]), "the warning about the existing topic", 90)
     found = warns(node, always, "internal_topic_replicas", "preferred_leaders_uneven")
     assert "__consumer_offsets has 1" in found["internal_topic_replicas"]["message"]
     assert "balancer run" in found["preferred_leaders_uneven"]["advice"]
@@ -154,7 +156,7 @@ def test_a_broker_that_may_not_describe_the_quorum_serves_and_says_so(make_clust
     node = cluster[1]
     warns(node)
     allow(node, "ANONYMOUS", CLUSTER_ACTION, CLUSTER, "kafka-cluster")
-    wait_for(lambda: "lacks Describe on the cluster" in node.log.read_text(), "the denial")
+    wait_for(lambda: "lacks Describe on the cluster" in node.read_log(), "the denial")
     wait_for(lambda: health(node)["voters"] is None, "the voters are forgotten")
     assert (health(node)["status"], health(node)["warnings"]) == ("ok", [])
     assert "voters: not checked" in run([paths.CORELOG, "doctor", "-c", node.file], check=False).out

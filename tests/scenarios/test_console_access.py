@@ -95,7 +95,7 @@ def test_a_listener_opened_for_prometheus_has_no_console_until_it_is_enabled(mak
     assert "corelog.console.enable=true" in Console(broker).request("topics")[1]["error"]
     console = Console(broker.restart(until="ready", corelog_console_enable="true", corelog_console_hosts="Kafka.example"))
     assert [console.status("topics", headers={"Host": host}) for host in ("kafka.example:443", "other.example")] == [200, 403]
-    assert "can read all records" in broker.log.read_text()
+    assert "can read all records" in broker.read_log()
     broker.restart(until="ready", corelog_console_enable="false", **ADMIN)
     assert [get(broker, path)[0] for path in ("/console/", "/metrics")] == [403, 200]
 
@@ -138,7 +138,7 @@ def test_a_session_ends_with_its_credential_or_a_logout(secured):
     console("logout", {})
     assert console.status("topics") == 401
     eventually(lambda: len(audit_lines(audit_file(secured), event="login_failed", listener="corelog.console")) == 2, "both failures")
-    assert "pässword" not in secured.log.read_text() + audit_file(secured).read_text()
+    assert "pässword" not in secured.read_log() + audit_file(secured).read_text()
 
 
 def test_a_user_sees_and_changes_what_the_acls_allow(secured):

@@ -208,7 +208,7 @@ def test_a_controller_serves_only_super_users_until_it_has_caught_up(make_cluste
     first.start(super_users="User:other")
     assert (vote()["ErrorCode"], described()) == (NOT_READY, NOT_READY)
     assert metric(first, "kafka_server_raft_metrics_current_epoch") < 1000
-    wait_for(lambda: '"User:ANONYMOUS" takes part in elections but is not in super.users' in first.log.read_text(), "the advice")
+    wait_for(lambda: '"User:ANONYMOUS" takes part in elections but is not in super.users' in first.read_log(), "the advice")
 
     first.restart(super_users="User:ANONYMOUS")
     third = cluster.add_controller().configure(super_users="User:other", controller_quorum_voters=None, controller_quorum_bootstrap_servers=first.address)

@@ -104,7 +104,7 @@ def test_a_java_controllers_directory_is_taken_over_and_handed_back_with_a_snaps
     node.restart(JAVA)
     let_lead(cluster, JAVA)
     assert knows(cluster, "in-between")
-    assert "Encountered" not in node.log.read_text(), "Apache Kafka's fault handler reported an error"
+    assert "Encountered" not in node.read_log(), "Apache Kafka's fault handler reported an error"
 
 
 def test_a_new_java_broker_fetches_corelogs_snapshot(cluster):

@@ -134,8 +134,8 @@ def test_unreadable_records_stop_their_partition_only_and_nothing_is_overwritten
     until(NOT_COORDINATOR if IS_CORELOG else 0, lambda: begin(connection, ids[0]))
     assert find(connection, groups[0], 0) == 0, "it is still this node's"
     if IS_CORELOG:
-        told = [line for line in broker.log.read_text().splitlines() if "cannot be loaded" in line]
-        loaded = broker.log.read_text().count("groups loaded partition=__consumer_offsets-1 ")
+        told = [line for line in broker.read_log().splitlines() if "cannot be loaded" in line]
+        loaded = broker.read_log().count("groups loaded partition=__consumer_offsets-1 ")
         assert loaded == 1, "the others load once"
         assert len(told) == 2, told
         for offset, file in zip((damaged_group, damaged_id), files, strict=True):

@@ -14,7 +14,7 @@ def test_answers_are_those_that_apache_kafka_gave(make_broker):
     versions, chunks = recorded.read()
     broker = make_broker(**{key.replace(".", "_"): value for key, value in PROPERTIES.items()}).start()
     assert ours("features", "--bootstrap-server", broker.address, "upgrade", "--feature", "metadata.version=33", "--feature", "share.version=2").code == 0
-    side, comparison = Side(broker.address), Comparison()
+    side, comparison = Side(broker.address, pid=broker.pid), Comparison()
     side.prepare(versions)
     for chunk, answers in chunks:
         for (number, requests), expected, found in zip(chunk, answers, side.run_all(chunk), strict=True):

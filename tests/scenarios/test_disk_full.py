@@ -89,7 +89,7 @@ def read_all(broker, topic):
 
 def health(broker):
     """What /health answers: the HTTP status, the word, the directories that are full."""
-    url = re.search(r"health on (http://\S+)", broker.log.read_text())[1]
+    url = re.search(r"health on (http://\S+)", broker.read_log())[1]
     try:
         with urllib.request.urlopen(url, timeout=10) as answer:
             status, text = answer.status, answer.read()
@@ -135,7 +135,7 @@ def test_writes_are_refused_while_the_disk_is_full_and_go_on_by_themselves(disk,
         assert writer.until_taken() == len(writer.acknowledged) - 1, "offsets go on without a hole"
     assert read_all(broker, "t") == writer.acknowledged
     assert health(broker) == (200, "ok", [])
-    told = broker.log.read_text()
+    told = broker.read_log()
     recoveries = told.count("has space again")
     assert CYCLES <= recoveries <= 3 * CYCLES, "logged once each time"
     assert min(recoveries, 3) <= told.count("log dir is full") <= recoveries, "the log keeps three equal errors a minute"

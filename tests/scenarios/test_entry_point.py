@@ -49,7 +49,7 @@ def test_a_node_serves_under_the_seccomp_profile_with_the_variables_of(make_brok
     assert rdk_consume(broker, "b", fetch_wait_max_ms=10) == sent
     broker.stop()
     assert run([*corelog, "status", "-c", "env:"], check=False).code == 1
-    log = broker.log.read_text()
+    log = broker.read_log()
     assert ("KAFKA_ZOOKEEPER_CONNECT is superfluous" in log) == (image != "apache")
     assert "unknown" not in log.lower() and "ERROR" not in log
 

@@ -79,7 +79,7 @@ def until_fenced(broker, writer, partitions):
     """Writes to partitions in turn until the dir goes offline. What is refused before that found no space: a device may
     say so, and that is no failure yet."""
     deadline = time.monotonic() + 60
-    while "log dir failed" not in broker.log.read_text():
+    while "log dir failed" not in broker.read_log():
         assert time.monotonic() < deadline, "the device fails and the dir goes on"
         for at in partitions:
             writer.write(*at)
@@ -193,7 +193,7 @@ def test_what_cannot_be_read_is_answered_as_such_and_fences_nothing(unreadable, 
     assert answers[-3:] == [{p: bad if p in failing else good for p in partitions}] * 3, answers
     # Elsewhere in the same logs not even the beginning of a batch can be read.
     assert fetch(broker, topic, failing, 50) == {p: bad for p in failing}
-    said = broker.log.read_text()
+    said = broker.read_log()
     assert "cannot read the records to send: Input/output error" in said and "reading the log failed" in said, broker.tail()
     disk.heal()
     assert fetch(broker, topic, partitions, 0) == {p: good for p in partitions}
@@ -201,7 +201,7 @@ def test_what_cannot_be_read_is_answered_as_such_and_fences_nothing(unreadable, 
         assert read(broker, topic, p) == [b"%d " % n + VALUE for n in range(count)]
         assert producer.send(topic, value=VALUE, partition=p).get(30).offset == count
     producer.close()
-    assert "log dir failed" not in broker.log.read_text()
+    assert "log dir failed" not in broker.read_log()
 
 
 def test_a_segment_that_failed_a_read_is_remembered_when_its_file_is_reopened(unreadable, make_broker):

@@ -36,7 +36,7 @@ def start(make_broker, prefix):
 def test_io_uring_is_used_where_it_works(make_broker):
     broker = start(make_broker, [])
     assert metric(broker, "corelog_io_backend", backend="io_uring") == 1
-    assert "backend=io_uring" in broker.log.read_text()
+    assert "backend=io_uring" in broker.read_log()
 
 
 @pytest.mark.parametrize("machine", MACHINES)
@@ -44,7 +44,7 @@ def test_epoll_takes_over_and_the_log_doctor_and_a_metric_say_so(make_broker, ma
     prefix, cause = MACHINES[machine]
     broker = start(make_broker, prefix)
     assert metric(broker, "corelog_io_backend", backend="epoll") == 1
-    [line] = [line for line in broker.log.read_text().splitlines() if "backend=epoll" in line]
+    [line] = [line for line in broker.read_log().splitlines() if "backend=epoll" in line]
     assert "WARN" in line and cause in line
     broker.stop()
     doctor = run([*prefix, CORELOG, "doctor"], check=False, cwd=broker.directory)

@@ -136,7 +136,7 @@ def test_power_cuts_under_load_and_during_a_start_lose_nothing_acknowledged(disk
             broker.restart()
             eventually(lambda: read(broker, starts), "the records")
     assert read(broker, beginnings) == served, "a later cut has changed what was served after an earlier one"
-    replays = broker.log.read_text().count("replayed the journal")
+    replays = broker.read_log().count("replayed the journal")
     print(f"{disk.kind}: {len(rounds)} cuts under load, {interrupted} during a replay, {replays} replays, {total} records")
 
 

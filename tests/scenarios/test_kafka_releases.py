@@ -119,7 +119,7 @@ def test_schema_validation_beside_a_java_controller_is_reported(make_cluster):
     cluster[100].restart(JAVA)
     [message] = wait_for(warnings, "a warning")
     assert "[100]" in message and "orders" in message
-    wait_for(lambda: message in cluster[1].log.read_text(), "its line in the log")
+    wait_for(lambda: message in cluster[1].read_log(), "its line in the log")
     cluster[100].restart(CORELOG)
     wait_for(lambda: not warnings(), "the warning ends")
 

@@ -39,7 +39,7 @@ def broker(_module_brokers, tmp_path_factory):
     broker.tls = add_listener(broker, "SSL", {}, protocol="SSL")
     broker.sasl = add_listener(broker, "SASL", {"PLAIN": PLAIN_USERS}, {"connections.max.reauth.ms": SESSION_SECONDS * 1000}, "SASL_SSL")
     broker.suites = [add_listener(broker, f"SUITE{n}", {}, {"ssl.cipher.suites": suite}, "SSL") for n, suite in enumerate(SUITES)]
-    log = broker.start().log.read_text()
+    log = broker.start().read_log()
     broker.has_kernel_tls, broker.updates_keys = "the kernel encrypts" in log, "cannot update keys" not in log
     assert broker.has_kernel_tls or "REQUIRE_KERNEL_TLS" not in os.environ, log
     with wire.Connection(broker.address) as connection:
@@ -81,7 +81,7 @@ def reauthentications(broker):
 
 
 def test_one_line_of_the_log_says_who_encrypts(broker):
-    (line,) = re.findall(".*(?:the kernel encrypts|corelog encrypts by itself).*", broker.log.read_text())
+    (line,) = re.findall(".*(?:the kernel encrypts|corelog encrypts by itself).*", broker.read_log())
     if not STATISTICS.exists():
         assert "WARN" in line and "corelog.ssl.kernel.enable" in line and not broker.has_kernel_tls
 
@@ -113,7 +113,7 @@ def test_key_updates_of_openssl_are_answered_or_end_the_connection_with_a_reason
                 eventually(lambda: errors.read_text().count("KEYUPDATE") == count, "the key update")
                 if not broker.updates_keys:
                     assert connection.ask(API_VERSIONS, 0) is None
-                    eventually(lambda: NO_KEY_UPDATE in broker.log.read_text(), "the reason")
+                    eventually(lambda: NO_KEY_UPDATE in broker.read_log(), "the reason")
                     return
                 assert fetches_all_values(connection)
             ours.sendall(b"Q\n")
@@ -176,7 +176,7 @@ def test_java_reads_everything_across_key_updates_and_re_authentications(broker,
         "sasl.jaas.config": jaas("PLAIN", {"username": "alice", "password": "alice-secret"}), "enable.auto.commit": "false",
     }
     settings.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
-    before, position = reauthentications(broker), len(broker.log.read_text())
+    before, position = reauthentications(broker), len(broker.read_log())
     argv = ["--bootstrap-server", broker.sasl, "--command-config", settings, "--topic", "large", "--partition", 0, "--offset", 0]
     options = [f"-Djava.security.properties={limits}", "-Djavax.net.debug=ssl:handshake"]
     consumer = Running(java(*options, KAFKA_TOOLS["kafka-console-consumer"], *argv, level="OFF"), "consumer")
@@ -188,4 +188,4 @@ def test_java_reads_everything_across_key_updates_and_re_authentications(broker,
     is_whole = consumer.lines == VALUES
     assert is_whole
     assert any("Consuming KeyUpdate" in line for line in consumer.errors) == broker.updates_keys
-    assert (NO_KEY_UPDATE in broker.log.read_text()[position:]) != broker.updates_keys
+    assert (NO_KEY_UPDATE in broker.read_log()[position:]) != broker.updates_keys

@@ -63,8 +63,8 @@ def test_each_line_has_time_logger_and_level_whatever_a_client_sends(make_broker
     broker.process.send_signal(signal.SIGUSR1)
     ask(broker, "a\nforged\x1b" + "x" * 30_000)
     broker.stop()
-    assert r'client_id="a\nforged\u{1b}x' in broker.log.read_text()
-    for line in broker.log.read_text().splitlines():
+    assert r'client_id="a\nforged\u{1b}x' in broker.read_log()
+    for line in broker.read_log().splitlines():
         assert re.match(r"\d{4}-\S+Z \[corelog[.\w]+\] (DEBUG|INFO|WARN) \S", line) and len(line) < 5000
 
 
@@ -85,7 +85,7 @@ def test_a_live_level_lets_one_follow_a_request(make_broker):
     assert entries(broker.log, message="fetch result", partition="t-0", high_watermark=1)
     assert entries(broker.log, api="Metadata", error="UNKNOWN_TOPIC_OR_PARTITION")
     assert not entries(broker.log, api="CreateTopics") + entries(broker.log, client_id="later")
-    assert "private" not in broker.log.read_text()
+    assert "private" not in broker.read_log()
 
 
 def test_live_levels_are_kept_and_override_the_environment_and_the_key(make_broker):
@@ -101,12 +101,12 @@ def test_live_levels_are_kept_and_override_the_environment_and_the_key(make_brok
     loggers(broker, "--alter", "--add-config", "root=ERROR,corelog.broker.banner=WARN,corelog.shard.replication=INFO")
     broker.kill()
     broker.start(until="INFO ready", corelog_logging_level="corelog.log=TRACE")
-    assert levels() == ("ERROR", "TRACE") and "root is ERROR, as set with kafka-configs" in broker.log.read_text()
+    assert levels() == ("ERROR", "TRACE") and "root is ERROR, as set with kafka-configs" in broker.read_log()
     broker.stop()
     run([CORELOG, "verify", broker.data])
     (broker.data / "corelog-log-levels").write_bytes(b"\xff\0noise")
     broker.start(until="INFO ready")
-    assert levels() == ("INFO", "TRACE") and "cannot read the saved log levels" in broker.log.read_text()
+    assert levels() == ("INFO", "TRACE") and "cannot read the saved log levels" in broker.read_log()
 
 
 def test_a_repeated_warning_is_counted_instead_of_written(make_broker):
@@ -126,7 +126,7 @@ def test_the_file_rotates_reopens_on_a_signal_and_recovers_from_errors(make_brok
     ask(broker, "x" * 4000, times=50)
     broker.stop()
     assert sorted(os.listdir(file.parent)) == ["server.log", "server.log.1", "server.log.2"]
-    assert all(path.stat().st_size <= 65536 for path in file.parent.iterdir()) and not broker.log.read_text()
+    assert all(path.stat().st_size <= 65536 for path in file.parent.iterdir()) and not broker.read_log()
 
     broker.start(corelog_logging_file_bytes=1 << 30)
     file.rename(tmp_path / "moved")
@@ -137,7 +137,7 @@ def test_the_file_rotates_reopens_on_a_signal_and_recovers_from_errors(make_brok
 
     shutil.rmtree(file.parent)
     broker.process.send_signal(signal.SIGUSR1)
-    eventually(lambda: ask(broker, "lost") or "cannot write to the log file" in broker.log.read_text(), "a line on standard error")
+    eventually(lambda: ask(broker, "lost") or "cannot write to the log file" in broker.read_log(), "a line on standard error")
     file.parent.mkdir()
     ask(broker, "again")
     until_in(file, "log lines dropped because the log file could not be written")

@@ -60,7 +60,7 @@ def test_more_partitions_than_descriptors_are_written_and_read(make_broker):
         assert open_files(broker) < 1024
     values = read_each(broker, partitions)
     assert len(values) == 3000 and all(v == [b"round 0", b"round 1", b"round 2"] for v in values.values())
-    assert "open files" not in broker.log.read_text()
+    assert "open files" not in broker.read_log()
     broker.restart()
     assert len(read_each(broker, partitions)) == 3000
 

@@ -129,7 +129,7 @@ def test_a_subscription_gets_what_is_published_between_its_subscribe_and_its_sub
     with Client(node) as client, Client(node) as publisher:
         publisher.publish("sensors/race", b"history")
         client.send(packet(0x82, b"\0\1\0", text("late/a"), b"\1", text("sensors/race"), b"\1"))
-        eventually(lambda: "MQTT cannot create its topic yet" in node.log.read_text(), "a SUBSCRIBE that waits")
+        eventually(lambda: "MQTT cannot create its topic yet" in node.read_log(), "a SUBSCRIBE that waits")
         publisher.publish_all([("sensors/race", b"1"), ("sensors/other", b"no match"), ("sensors/race", b"2")])
         ask(node, 20, 4, TopicNames=["late_topic"], TimeoutMs=30000)
         client.expect(mqtt.SUBACK)
@@ -409,7 +409,7 @@ def test_the_internal_topics_stay_compacted(node):
     resources = [{"ResourceType": 2, "ResourceName": name, "Configs": [{"Name": "cleanup.policy", "ConfigOperation": 0, "Value": "delete"}]}
                  for name in ("__mqtt_sessions", "__mqtt_retained")]
     assert [answer["ErrorCode"] for answer in ask(node, 44, 1, Resources=resources)["Responses"]] == [40, 40]
-    assert "set cleanup.policy=compact" not in node.log.read_text()
+    assert "set cleanup.policy=compact" not in node.read_log()
 
 
 def test_the_console_and_the_metrics_show_clients_and_subscriptions(node, page):

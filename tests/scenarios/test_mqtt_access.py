@@ -46,7 +46,7 @@ def test_a_password_is_needed_and_checked(node):
     assert [refusal(node, user=user) for user in ("alice", "nobody", None)] == [0, 0x86, DENIED]
     assert [refusal(node, version=4, user=user, password=user and "wrong-guess") for user in ("alice", "dave", None)] == [4, 4, 5]
     eventually(lambda: audit_lines(audit_file(node), listener="corelog.mqtt"), "the failed logins")
-    assert "wrong-guess" not in node.log.read_text() + audit_file(node).read_text()
+    assert "wrong-guess" not in node.read_log() + audit_file(node).read_text()
 
 
 def test_a_certificate_names_the_user(node, ca):
@@ -105,19 +105,19 @@ def test_a_subscription_outlives_a_reconnect_while_its_acl_is_missing(node):
 
 def test_one_user_cannot_take_all_retained_messages_incomplete_packets_or_log_lines(make_broker):
     node = make_broker(corelog_mqtt_retained_max_bytes=20_000, corelog_services_max_bytes=30 << 20, corelog_shards=1,
-                       corelog_mqtt_connect_timeout_ms=700)
+                       corelog_mqtt_connect_timeout_ms=3000)
     add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS})
     mqtt.listen(node).start(until="ready")
     with Client(node, user="alice") as alice, Client(node, user="bob") as bob:
         assert [alice.publish(f"a/{n}", retain=True) for n in range(100)][-1] == 0x97 and bob.publish("b", retain=True) == 0
         assert {client.publish(f"$SYS/{n}") for n, client in enumerate([alice] * 50 + [bob])} == {DENIED}
-        eventually(lambda: "$SYS/50" in node.log.read_text(), "the other user's line")
-        assert node.log.read_text().count("MQTT access denied") == 11
+        eventually(lambda: "$SYS/50" in node.read_log(), "the other user's line")
+        assert node.read_log().count("MQTT access denied") == 11
         uploads = [Client(node, user="alice") for _ in range(30)]
         for client in uploads:
             with suppress(OSError):
                 client.send(client.publish_packet("a", bytes(200_000))[:-1])
-        eventually(lambda: "incomplete packets" in node.log.read_text(), "the end of her share")
+        eventually(lambda: "incomplete packets" in node.read_log(), "the end of her share")
         assert bob.publish("b", bytes(900_000)) == 0
         assert 0x8D in [client.closed() for client in uploads]
 

@@ -155,7 +155,7 @@ def test_hung_devices_are_closed_when_others_wait_for_the_memory_of_their_large_
             client.subscribe(f"{prefix}image/{n}")
             healthy.publish(f"image/{n}", bytes(900_000))
         assert healthy.receive().topic == "image/3"
-    eventually(lambda: "it takes no messages" in node.log.read_text(), "the warning")
+    eventually(lambda: "it takes no messages" in node.read_log(), "the warning")
 
 
 def test_a_hub_has_thousands_of_subscriptions_and_qos_2_does_not_store_them_again(node):

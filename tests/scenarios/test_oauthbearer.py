@@ -102,7 +102,7 @@ def test_unsecured_tokens(broker, keys):
 
 @pytest.mark.corelog
 def test_what_is_not_verified_is_a_warning(broker):
-    log = broker.log.read_text()
+    log = broker.read_log()
     assert "listener UNSECURED accepts unsecured" in log and "listener FILE: sasl.oauthbearer.expected.issuer is not set" in log
 
 

@@ -217,7 +217,7 @@ def test_rotated_credentials_are_picked_up_and_no_secret_is_shown(minio, make_br
     assert len(list((broker.data / "t-0").glob("*.log"))) > 1
     file.write_text("".join(lines))
     until_only_the_active_segment_is_local(broker)
-    assert not any(secret in error + broker.log.read_text() for secret in (SECRET, KEY_ID))
+    assert not any(secret in error + broker.read_log() for secret in (SECRET, KEY_ID))
 
 
 def test_a_refused_upload_is_reported_while_its_deletion_hangs(minio, make_broker):
@@ -236,7 +236,7 @@ def test_a_refused_upload_is_reported_while_its_deletion_hangs(minio, make_broke
         eventually(lambda: "cannot upload a segment of t-0" in get(broker, "/health")[1], "the error", 50)
         healed.set()
         until_only_the_active_segment_is_local(broker)
-        assert broker.log.read_text().count("each GiB takes 3072 writes") == 1
+        assert broker.read_log().count("each GiB takes 3072 writes") == 1
 
 
 def doctor(file, env=None, rules=False):

@@ -155,11 +155,11 @@ def test_a_power_cut_after_a_clean_stop_loses_nothing_and_needs_no_recovery(disk
         kept.update(load_until(broker, cut, lambda: None))
         broker.stop()
         disk.cut_power()
-        said = len(broker.log.read_text())
+        said = len(broker.read_log())
         start_again(disk, broker)
         found, ends = read_all(broker)
         assert found == kept, f"{len(kept)} acknowledged, {len(found)} there"
-        assert "recover" not in broker.log.read_text()[said:], broker.tail()
+        assert "recover" not in broker.read_log()[said:], broker.tail()
 
 
 def test_an_offset_committed_beyond_what_a_power_cut_left_is_answered_as_the_logs_end(disk, broker):
@@ -181,11 +181,11 @@ def test_an_offset_committed_beyond_what_a_power_cut_left_is_answered_as_the_log
 
     load_until(broker, 0, commit_all_and_cut)
     consumer.close(autocommit=False)
-    said = len(broker.log.read_text())
+    said = len(broker.read_log())
     start_again(disk, broker)
     _, ends = read_all(broker)
     end = ends["parity", 0]
-    assert broker.log.read_text()[said:].count("after a crash and are reset to it: ahead in parity-0:") == 1
+    assert broker.read_log()[said:].count("after a crash and are reset to it: ahead in parity-0:") == 1
     for _ in range(2):  # as soon as it is there, and from the record that was written then
         consumer = KafkaConsumer(bootstrap_servers=broker.address, group_id="ahead", auto_offset_reset="none")
         consumer.assign([partition])

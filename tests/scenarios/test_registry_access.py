@@ -31,7 +31,7 @@ def test_passwords_and_tokens_log_in_until_they_are_changed(secured):
     set_scram_password(secured, "SCRAM-SHA-512", "dave", "changed")
     assert status(good[1]) == 401
     eventually(lambda: len(audit_lines(audit_file(secured), event="login_failed", listener="corelog.registry")) == 6, "the failures")
-    assert "päss" not in secured.log.read_text() + audit_file(secured).read_text()
+    assert "päss" not in secured.read_log() + audit_file(secured).read_text()
 
 
 def test_a_subject_follows_the_acls_of_its_topic(secured):
@@ -100,7 +100,7 @@ def test_a_secured_node_without_passwords_is_closed_until_it_is_opened(make_brok
         add_listener(broker, "CLIENTS", {"PLAIN": PLAIN_USERS} if control == "SASL_SSL" else {}, keys, control)
     broker.start(until="ready")
     assert {Registry(broker, headers).code("GET /subjects") for headers in ({}, basic("alice"))} == {40101}
-    assert "nobody can log in" in broker.log.read_text()
+    assert "nobody can log in" in broker.read_log()
     registry = Registry(broker.restart(until="ready", corelog_registry_allow_anonymous="true"))
     assert registry.request("POST /subjects/s/versions", {"schema": '"int"'})[0] == (403 if control == "authorizer" else 200)
 

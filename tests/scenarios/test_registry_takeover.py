@@ -86,7 +86,7 @@ def test_settings_that_can_lose_ids_are_warned_of_once(make_broker):
     broker = holding(make_broker, [])
     registry, settings = Registry(broker), "flush.messages=1,unclean.leader.election.enable=false"
     alter = lambda configs: run([CORELOG, "configs", "--bootstrap-server", broker.address, "--alter", "--topic", TOPIC, "--add-config", configs])
-    warned = lambda: re.findall(r"can lose schema ids.*; set (\S+) on", broker.log.read_text())
+    warned = lambda: re.findall(r"can lose schema ids.*; set (\S+) on", broker.read_log())
     assert [registry.register("a", '"int"'), registry.register("b", '"long"')] == [1, 2]
     alter(settings)
     registry.register("c", '"int"')

@@ -68,7 +68,7 @@ def test_long_group_ids_do_not_end_a_node_with_512_mb(make_broker):
         assert commit(connection, f"{count}{LONG}") == {NOT_AVAILABLE}
         assert commit(connection, "g") == {0}
         assert metric(broker, "corelog_state_refusals_total", kind="offsets") == 2
-        eventually(lambda: "raise corelog.state.max.bytes" in broker.log.read_text(), "the warning")
+        eventually(lambda: "raise corelog.state.max.bytes" in broker.read_log(), "the warning")
         for first in range(0, count, 50):
             connection.ask(DELETE_GROUPS, 1, GroupsNames=[f"{n}{LONG}" for n in range(first, first + 50)])
         assert (used(broker, "groups"), used(broker, "offsets")) == before

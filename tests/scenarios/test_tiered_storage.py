@@ -256,7 +256,7 @@ def test_a_start_after_a_kill_uses_the_snapshot_and_ignores_a_damaged_one(node, 
     node.broker.kill()
     node.broker.start()
     topic.wait_until_remote().check_records(1050)
-    assert "remote segments from" in node.broker.log.read_text()
+    assert "remote segments from" in node.broker.read_log()
     wait_for(lambda: len(topic.objects(root)) == 3 * len(set(topic.segment_starts(root))), "an interrupted upload leaves nothing")
     node.broker.stop()
     assert "many 0 0\n" in "".join(file.read_text() for file in node.broker.directory.glob("data*/log-start-offset-checkpoint"))

@@ -157,7 +157,7 @@ def test_stores_of_every_format_serve_and_certificates_name_their_principals(mak
     assert principal(broker, "suite", ca, ada, TLS13) is None
     with connect(broker, "suite", ca, ada, TLS12) as connection:
         assert connection.socket.cipher()[0] == "ECDHE-RSA-AES128-GCM-SHA256"
-    shown = repr(admin.describe(broker.address, (admin.BROKER, "1"))) + broker.log.read_text()
+    shown = repr(admin.describe(broker.address, (admin.BROKER, "1"))) + broker.read_log()
     assert not any(text in shown for text in (PASSWORD, "key-secret", "PRIVATE KEY", "unknown keys"))
 
 
@@ -229,7 +229,7 @@ def test_a_trusted_certificate_that_is_no_authority_matches_only_itself(make_bro
         for extensions in ((), ["basicConstraints=CA:FALSE"]):
             assert principal(broker, "outer", ca, client.issue("admin", extensions=extensions)) is None, (client.name, extensions)
     assert principal(broker, "old", ca, old_root.issue("ada")) == "CN=ada"
-    assert broker.log.read_text().count("can issue certificates for any user") == 1
+    assert broker.read_log().count("can issue certificates for any user") == 1
 
 
 def test_a_certificate_is_renewed_by_altering_the_configuration(make_broker, ca, tmp_path):

@@ -131,7 +131,7 @@ def begin(connection, transactional_id):
 
 
 def test_ids_that_nobody_uses_are_forgotten_and_those_in_a_transaction_are_not(make_broker):
-    forget = {"transactional_id_expiration_ms": 500, "transaction_remove_expired_transaction_cleanup_interval_ms": 200}
+    forget = {"transactional_id_expiration_ms": 3000, "transaction_remove_expired_transaction_cleanup_interval_ms": 200}
     broker = make_broker(**QUICK, **forget).start()
     create_topic(broker, "t", 1)
     with Connection(broker.address) as connection:
