@@ -154,7 +154,9 @@ mod tests {
                 let pages = file.mincore(pos, len);
                 assert!(pages.is_some() && pages == file.cachestat(pos, len), "{pos} {len}: {pages:?}");
             }
-            assert_eq!(file.residency(), Residency::Cachestat);
+            // Not `residency()`: other tests share what is known of the device.
+            let found = judge(file.cachestat(300_000, 1), || file.mincore(300_000, 1));
+            assert_eq!(found, (Some(1), Residency::Cachestat));
         });
     }
 }
