@@ -95,7 +95,7 @@ class Broker:
             until_logs(until, self.log, logged, self.process, within=START_DEADLINE)
             return self
         until_listens(self.port, self.process, self.tail, within=START_DEADLINE, pause=0.005 if IS_CORELOG else 0.1)
-        # The first core listens before the node is ready. Without the banner, the log has another level, format or place.
+        # The first core listens before the node is ready. Only a text log at level INFO in this file shows when it is.
         if "[corelog.broker.banner] INFO" in self.read_log(logged):
             until_logs("INFO ready\n", self.log, logged, self.process, within=START_DEADLINE)
         return self

@@ -124,7 +124,7 @@ def test_internal_topics_and_leaders_under_a_java_controller(make_cluster):
 
     cluster.create_topic("t", [[1, 2, 3]] * 24)
     commit(cluster.brokers, "group", t=0)
-    # The problem keeps its name, so only its message shows that the node has looked again.
+    # The warning keeps its name, so only its message shows that it was refreshed.
     wait_for(lambda: "__consumer_offsets has 1" in str(health(node)["warnings"]), "the warning about the existing topic", 90)
     found = warns(node, always, "internal_topic_replicas", "preferred_leaders_uneven")
     assert "__consumer_offsets has 1" in found["internal_topic_replicas"]["message"]

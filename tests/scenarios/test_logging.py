@@ -64,7 +64,7 @@ def test_each_line_has_time_logger_and_level_whatever_a_client_sends(make_broker
     ask(broker, "a\nforged\x1b" + "x" * 30_000)
     broker.stop()
     assert r'client_id="a\nforged\u{1b}x' in broker.read_log()
-    for line in broker.read_log().splitlines():
+    for line in broker.log.read_text().splitlines():  # fails on invalid UTF-8
         assert re.match(r"\d{4}-\S+Z \[corelog[.\w]+\] (DEBUG|INFO|WARN) \S", line) and len(line) < 5000
 
 
