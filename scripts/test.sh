@@ -100,44 +100,44 @@ python_packages() {
   "$tools/venv/bin/python" -m pip install -q --no-cache-dir --disable-pip-version-check -r tests/requirements.txt && cp tests/requirements.txt "$tools/venv/installed"
 }
 tiered_storage_plugin() { # for the Java brokers of mixed clusters
-  cmp -s tests/tiered_storage/pom.xml "$tools/tiered-storage/pom.xml" && return
-  mvn -q -B -f tests/tiered_storage/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$tools/tiered-storage" &&
-    cp tests/tiered_storage/pom.xml "$tools/tiered-storage/pom.xml"
+  cmp -s tests/stores/pom.xml "$tools/tiered-storage/pom.xml" && return
+  mvn -q -B -f tests/stores/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$tools/tiered-storage" &&
+    cp tests/stores/pom.xml "$tools/tiered-storage/pom.xml"
 }
 kafka_jars() { # the tools (and the broker) of Apache Kafka, and sources, which serve as real text
   tiered_storage_plugin || return
-  cmp -s tests/pom.xml "$tools/kafka/pom.xml" && return
+  cmp -s tests/harness/pom.xml "$tools/kafka/pom.xml" && return
   rm -rf "$tools/kafka" "$tools/kafka-sources"
-  mvn -q -B -f tests/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$tools/kafka" || return
-  mvn -q -B -f tests/pom.xml dependency:copy-dependencies -DincludeScope=runtime -Dclassifier=sources \
+  mvn -q -B -f tests/harness/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$tools/kafka" || return
+  mvn -q -B -f tests/harness/pom.xml dependency:copy-dependencies -DincludeScope=runtime -Dclassifier=sources \
     -DexcludeArtifactIds=kafka-streams,rocksdbjni -Dmdep.failOnMissingClassifierArtifact=false -DoutputDirectory="$tools/kafka-sources" || return
   local release
   for release in 3.9.1 4.4.0; do # the oldest that directories are taken over from, and that of the Java nodes
     rm -rf "$tools/kafka-$release"
-    mvn -q -B -f tests/pom.xml -Dkafka.version=$release dependency:copy-dependencies -DincludeScope=runtime \
+    mvn -q -B -f tests/harness/pom.xml -Dkafka.version=$release dependency:copy-dependencies -DincludeScope=runtime \
       -DoutputDirectory="$tools/kafka-$release" || return
   done
-  cp tests/pom.xml "$tools/kafka/pom.xml"
+  cp tests/harness/pom.xml "$tools/kafka/pom.xml"
 }
-object_stores() { tests/object_stores/install.sh "$tools"; } # MinIO, and Azurite for the long tests
+object_stores() { tests/stores/install.sh "$tools"; } # MinIO, and Azurite for the long tests
 install_mdbook() { # builds the manual's site
   [ -x "$tools/mdbook/bin/mdbook" ] ||
     "$(command -v micromamba || command -v mamba || command -v conda)" create -y -q -p "$tools/mdbook" --override-channels -c conda-forge mdbook=0.5.2
 }
 avro_jar() { # the judge of Avro's verdicts; Kafka's jars have its dependencies
   [ -f "$tools/avro/avro-1.12.1.jar" ] ||
-    mvn -q -B -f tests/pom.xml dependency:copy -Dartifact=org.apache.avro:avro:1.12.1 -DoutputDirectory="$tools/avro"
+    mvn -q -B -f tests/harness/pom.xml dependency:copy -Dartifact=org.apache.avro:avro:1.12.1 -DoutputDirectory="$tools/avro"
 }
 librdkafka() { # its C code is not optimized, which takes a third of the time; CFLAGS must not reach the broker's build
   CFLAGS="-O0 -g0" CARGO_PROFILE_RELEASE_OPT_LEVEL=1 cargo build --release -p corelog-clients --target-dir "$tools/librdkafka"
 }
 franz_go() { # any Go since 1.21 fetches the version that go.mod names by itself
-  (cd tests/franz-go && go build -o "$tools/franz-go" . && go build -o "$tools/franz-go-kerberos" ./kerberos)
+  (cd tests/clients/franz-go && go build -o "$tools/franz-go" . && go build -o "$tools/franz-go-kerberos" ./kerberos)
 }
 mqtt_js() {
-  cmp -s tests/mqtt-js/package-lock.json "$tools/mqtt-js/installed" && return
-  mkdir -p "$tools/mqtt-js" && cp tests/mqtt-js/package*.json "$tools/mqtt-js" || return
-  env -C "$tools/mqtt-js" npm ci --no-audit --no-fund --ignore-scripts && cp tests/mqtt-js/package-lock.json "$tools/mqtt-js/installed"
+  cmp -s tests/clients/mqtt-js/package-lock.json "$tools/mqtt-js/installed" && return
+  mkdir -p "$tools/mqtt-js" && cp tests/clients/mqtt-js/package*.json "$tools/mqtt-js" || return
+  env -C "$tools/mqtt-js" npm ci --no-audit --no-fund --ignore-scripts && cp tests/clients/mqtt-js/package-lock.json "$tools/mqtt-js/installed"
 }
 
 # rust_tests SUITE ARGS...: runs cargo test and counts; ignored tests count as failed
@@ -183,8 +183,8 @@ lint_tools() { { cargo fmt --version && cargo clippy --version; } || rustup comp
 start_lint() {
   step "lint tools" lint_tools
   in_background rustfmt cargo fmt --all --check
-  in_background clippy tests/clippy.py
-  in_background mypy "$tools/venv/bin/mypy" --config-file tests/mypy.ini
+  in_background clippy tests/lint/clippy.py
+  in_background mypy "$tools/venv/bin/mypy" --config-file tests/lint/mypy.ini
 }
 # These have deadlines, so they keep the normal priority. They mostly wait.
 start_kafka_tests() {
@@ -200,12 +200,12 @@ scenario_tools() {
   step "python packages" wait "$python"
   step "Apache Kafka tools" wait "$maven"
   step "object stores" wait "$stores"
-  { tests/old_clients/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
+  { tests/clients/old/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
   step "mdBook" install_mdbook
   step "Avro" avro_jar
   step "JVM archives" env -C tests python3 -m harness.jvm "$tools"/kafka{,-3.9.1,-4.4.0}
   step "old clients" wait "$old"
-  step "registry clients" tests/registry_clients/install.sh "$tools"
+  step "registry clients" tests/clients/registry/install.sh "$tools"
 }
 # scenarios SUITE ARGS...: runs pytest and counts; skipped scenarios count as failed
 scenarios() {
@@ -268,7 +268,7 @@ if [ "$only" = quick ]; then
   step "debug build" cargo build "${workspace[@]}" --bin corelog --test structure
   if [ $# -eq 0 ]; then
     rust_tests rust "${workspace[@]}" --lib --test structure --test local_client
-    set -- scenarios/test_{clients,transactions,cluster_admin,admin_listener,console_access,authorization,sasl,logging}.py
+    set -- scenarios/*/test_{clients,transactions,cluster_admin,admin_listener,console_access,authorization,sasl,logging}.py
   fi
   scenario_tools
   CORELOG_BIN=$target/debug/corelog scenarios clients "$@"; finish

@@ -9,7 +9,7 @@ cd "$(dirname "$(readlink -f "$0")")/../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}"); export CARGO_TARGET_DIR=$target PYTHONDONTWRITEBYTECODE=1
 python=$target/test-tools/venv/bin/python
 if [ ! -x "$python" ] || [ ! -d "$target/test-tools/kafka" ] || [ ! -x "${CORELOG_BIN:-$target/release/corelog}" ]; then
-  scripts/test.sh clients scenarios/test_cluster_faults.py -k checker # builds and fetches what is missing
+  scripts/test.sh clients scenarios/cluster/test_cluster_faults.py -k checker # builds and fetches what is missing
 fi
 cd tests
-exec "$python" -m cluster_faults "$@"
+exec "$python" -m harness.cluster_faults "$@"

@@ -8,6 +8,6 @@ release=${1:?name a release of Apache Kafka, such as 4.4.0}
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}"); export CARGO_TARGET_DIR=$target PYTHONDONTWRITEBYTECODE=1
 python=$target/test-tools/venv/bin/python
 [ -x "$python" ] || { echo "The test tools are missing: run scripts/test.sh clients once to fetch them" >&2; exit 1; }
-mvn -q -B -f tests/pom.xml -Dkafka.version="$release" dependency:copy-dependencies -DincludeScope=runtime \
+mvn -q -B -f tests/harness/pom.xml -Dkafka.version="$release" dependency:copy-dependencies -DincludeScope=runtime \
   -DoutputDirectory="$target/test-tools/kafka-$release"
 cd tests && exec "$python" -m harness.release_comparison "$release"

@@ -15,7 +15,7 @@ tools=$target/test-tools results=$target/compat-results; mkdir -p "$results"
 all="jvm old-clients connect mirror-maker schema-registry streams kafka-python librdkafka librdkafka-share rskafka share debezium"
 
 fetch() { # the matrices' own programs, each once
-  tests/old_clients/install.sh "$tools" || return
+  tests/clients/old/install.sh "$tools" || return
   cmp -s tests/compat/pom.xml "$tools/compat-java/pom.xml" || {
     rm -rf "$tools/compat-java"
     mvn -q -B -f tests/compat/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$tools/compat-java" || return
@@ -25,7 +25,7 @@ fetch() { # the matrices' own programs, each once
 }
 suite() { # SUITE: pytest of one file, its outcomes kept beside the other broker's
   local file; case $1 in
-  old-clients) file=scenarios/test_old_clients.py ;;
+  old-clients) file=scenarios/clients/test_old_clients.py ;;
   *) file=compat/test_${1//-/_}.py ;;
   esac
   (cd tests && "$tools/venv/bin/python" -m pytest "$file" --timeout 3000 --basetemp "$target/compat-tmp" --junitxml "$results/$BROKER-$1.xml")

@@ -13,6 +13,6 @@ if wanted bytes; then
   LOG_FAULT_STEP=1 cargo test --release -p corelog-log --lib -- tests::faults --nocapture
   FAULTS_ALL=1 cargo test --release --test wire -- faulty_files --nocapture
 fi
-if wanted devices; then FAILING_DEVICES=25 scripts/test.sh clients scenarios/test_failing_device.py -rP; fi
+if wanted devices; then FAILING_DEVICES=25 scripts/test.sh clients scenarios/storage/test_failing_device.py -rP; fi
 if wanted power; then scripts/dev/power-cut.sh 50; fi
-if wanted space; then DISK_FULLS=50 scripts/test.sh clients scenarios/test_disk_full.py -rP; fi
+if wanted space; then DISK_FULLS=50 scripts/test.sh clients scenarios/storage/test_disk_full.py -rP; fi

@@ -11,11 +11,11 @@ if [ "${1:-}" = --in-guest ]; then # UNIT_TESTS [PYTEST_ARGS...]
   modprobe tls
   "$2" transport::tests
   cd tests
-  "$target/test-tools/venv/bin/python" -m pytest --timeout 900 -v scenarios/test_kernel_tls.py "${@:3}"
+  "$target/test-tools/venv/bin/python" -m pytest --timeout 900 -v scenarios/security/test_kernel_tls.py "${@:3}"
   exec cat /proc/net/tls_stat
 fi
 
 # This also installs and builds what the guest needs, which has no network.
-LONG=1 scripts/test.sh quick scenarios/test_kernel_tls.py
+LONG=1 scripts/test.sh quick scenarios/security/test_kernel_tls.py
 unit_tests=$(cargo test -p corelog-security --lib --no-run --message-format json | grep -oP '"executable":"\K[^"]+')
 CORELOG_BIN=$target/debug/corelog exec scripts/dev/run-in-vm.sh 2 scripts/dev/test-kernel-tls.sh --in-guest "$unit_tests" "$@"

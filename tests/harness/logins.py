@@ -18,7 +18,7 @@ from .process import run
 from .sasl import PACKAGE, jaas
 
 TOPIC = "logins"
-PROGRAMS = ROOT / "tests" / "logins"
+PROGRAMS = ROOT / "tests" / "clients" / "logins"
 
 
 @dataclass

@@ -1,4 +1,4 @@
-"""Clients of releases before Apache Kafka 4, as programs of one behaviour (`old_clients/README.md`)."""
+"""Clients of releases before Apache Kafka 4, as programs of one behaviour (`clients/old/README.md`)."""
 
 import os
 from pathlib import Path
@@ -8,7 +8,7 @@ from .broker import java
 from .paths import ROOT, TOOLS
 from .process import Running
 
-PROGRAMS = ROOT / "tests" / "old_clients"
+PROGRAMS = ROOT / "tests" / "clients" / "old"
 LIBRARIES = TOOLS / "old-clients"
 PYTHON = TOOLS / "venv" / "bin" / "python"
 BEFORE_ZSTD = ("none", "gzip", "snappy", "lz4")

@@ -18,7 +18,7 @@ KAFKA_JARS = TOOLS / "kafka"
 TOOLS_RELEASE = "4.3.1"
 #: of Java brokers and controllers
 NODE_RELEASE = os.environ.get("KAFKA_RELEASE", "4.4.0")
-LOG4J = ROOT / "tests" / "log4j2.xml"
-RELOAD4J = ROOT / "tests" / "log4j.properties"
+LOG4J = ROOT / "tests" / "harness" / "log4j2.xml"
+RELOAD4J = ROOT / "tests" / "harness" / "log4j.properties"
 #: The long form of the scenarios (tests/README.md).
 LONG = os.environ.get("LONG") == "1"

@@ -112,7 +112,7 @@ fn every_dynamic_key_holds_after_a_restart_as_it_did_before() {
     let none = BTreeMap::new();
     let before = LiveSettings::new(&config, &none, &none);
     let keys = Table::broker().keys().iter().filter(|key| is_dynamic(key.name) && key.treatment == Treatment::Acts);
-    // Stores change by listener: tests/scenarios/test_tls.py.
+    // Stores change by listener: tests/scenarios/security/test_tls.py.
     let keys = keys.filter(|key| !key.name.contains("store.") && key.name != "ssl.key.password");
     let mut tried = 0;
     for key in

@@ -32,7 +32,7 @@ build() {
 run() {
   local jars="$tools/$1/*" classes=$OUT/classes/$1 needs_new_jvm=3 code=3 host agent=("$tools/$1"/mockito-core-*.jar)
   local java=(java -Xmx1500m -Xmn200m -Xss4m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=160m
-    "-Djava.io.tmpdir=$OUT/tmp" "-Dlog4j2.configurationFile=$here/../../log4j2.xml" -Dlevel=ERROR
+    "-Djava.io.tmpdir=$OUT/tmp" "-Dlog4j2.configurationFile=$here/../../harness/log4j2.xml" -Dlevel=ERROR
     "-Djava.security.krb5.conf=$KRB5_CONFIG" --add-opens=java.security.jgss/sun.security.krb5=ALL-UNNAMED
     -Dkeystore.pkcs12.{keyPbe,certPbe,mac}IterationCount=100)
   while [ $code -eq $needs_new_jvm ]; do

@@ -1,4 +1,4 @@
-//! tests/scenarios/test_cluster_setup.py starts the clusters.
+//! tests/scenarios/cluster/test_cluster_setup.py starts the clusters.
 
 use super::cluster::NODES_MAX;
 use super::directory::FILE_BYTES_MAX;

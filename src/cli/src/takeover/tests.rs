@@ -1,4 +1,4 @@
-//! Checks and conversions on small directories; whole nodes are in `tests/scenarios/test_take_over.py`.
+//! Checks and conversions on small directories; whole nodes are in `tests/scenarios/migration/test_take_over.py`.
 
 use super::*;
 use crate::arguments::parse;

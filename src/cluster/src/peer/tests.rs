@@ -1,4 +1,4 @@
-//! Against scripted nodes on loopback. Real nodes, TLS and SASL are in tests/scenarios/test_cluster_*.py.
+//! Against scripted nodes on loopback. Real nodes, TLS and SASL are in tests/scenarios/cluster/.
 
 use super::*;
 use corelog_base::ErrorCode;

@@ -1,4 +1,4 @@
-//! The only calls that delete, cut or rename the files of logs and journals; `tests/structure` checks that. A call either takes a
+//! The only calls that delete, cut or rename the files of logs and journals; `tests/lint/structure` checks that. A call either takes a
 //! [`Reason`], or refuses a file that holds records. Blocking.
 
 use super::Reason;

@@ -1,4 +1,4 @@
-//! `tests/scenarios/test_schema_tools.py` compares verdicts and stored texts with Avro's Java library.
+//! `tests/scenarios/registry/test_schema_tools.py` compares verdicts and stored texts with Avro's Java library.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! Stores that openssl and keytool wrote, and real clients, are in tests/scenarios/test_tls.py. The rules for
-//! certificate paths are in tests/scenarios/test_certificate_paths.py.
+//! Stores that openssl and keytool wrote, and real clients, are in tests/scenarios/security/test_tls.py. The rules for
+//! certificate paths are in tests/scenarios/security/test_certificate_paths.py.
 
 use super::principal_rules::PrincipalRules;
 use super::*;

@@ -1,6 +1,6 @@
 //! Finds and validates a path from a peer's certificate to the trust store (RFC 5280, section 6), with the verdicts of
 //! Java's PKIX trust manager. docs/reference/DIFFERENCES.md#tls lists the differences, and
-//! tests/scenarios/test_certificate_paths.py compares the two.
+//! tests/scenarios/security/test_certificate_paths.py compares the two.
 
 mod certificate;
 mod name_constraints;

@@ -1,5 +1,5 @@
 //! Which operations on which resources each API checks, and its guard. An API without a row does not compile, and a
-//! check that its row lacks fails a debug assertion. `tests/scenarios/test_authorization.py` reads the rows and compares
+//! check that its row lacks fails a debug assertion. `tests/scenarios/security/test_authorization.py` reads the rows and compares
 //! each cell with Apache Kafka.
 
 use corelog_protocol::ApiKey;

@@ -1,5 +1,5 @@
 //! A search, prefilter included, must find the same records as decoding each with `serde_json` and testing the tree.
-//! Records with a schema need a broker: `tests/scenarios/test_console_conditions.py` does the same for them.
+//! Records with a schema need a broker: `tests/scenarios/console/test_console_conditions.py` does the same for them.
 
 use super::*;
 use rand::seq::IndexedRandom;

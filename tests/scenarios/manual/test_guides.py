@@ -1,0 +1,132 @@
+"""The manual's guides, followed as they are written. test_docs.py has those that need only the README's node."""
+
+import shutil
+import sys
+import time
+
+import pytest
+import yaml
+from kafka import KafkaProducer
+from scenarios.cluster.test_cluster_setup import HOSTS, ON_THE_WORKSTATION, add_machine, follow
+
+from harness import manual
+from harness.jvm import java
+from harness.node import Node
+from harness.observe import eventually
+from harness.paths import CORELOG, ROOT
+from harness.process import free_port, run
+from harness.zookeeper import zookeeper
+
+pytestmark = pytest.mark.corelog
+
+
+@pytest.fixture
+def node(tmp_path):
+    made = Node(tmp_path / "node", corelog_admin_listener="")
+    yield made
+    if made.process:
+        made.kill()
+
+
+def tool(node, name, *arguments, **options):
+    return run([CORELOG, name, "--bootstrap-server", node.address, "--topic", "orders", *arguments], **options).out
+
+
+def read(node, count):
+    return tool(node, "console-consumer", "--partition", "0", "--offset", "0", "--max-messages", str(count)).split()
+
+
+@pytest.mark.parametrize(("language", "name"), [("java", "Shop.java"), ("python", "shop.py"), ("go", "shop.go")])
+def test_an_application(node, language, name):
+    page, address, source = "docs/clients/APPLICATIONS.md", {"localhost:9092": node.address}, node.directory / name
+    node.format_by("corelog")
+    node.start("corelog")
+    manual.follow(page, "topic", node.directory, address)
+    source.write_text(manual.example(page, language, address))
+    command = java(source) if language == "java" else ["go", "run", source] if language == "go" else [sys.executable, source]
+    assert run(command, cwd=ROOT / "tests" / "clients" / "franz-go", timeout=170).out == "alice bought a book\n"
+
+
+def test_replacing_a_kafka_node_and_going_back(node):
+    page = "docs/start/MIGRATION.md"
+    node.format_by("apache-kafka")
+    tool(node.start("apache-kafka"), "console-producer", input="one\n")
+    assert "can be taken over once its broker is stopped" in manual.follow(page, "check", node.directory)
+    node.stop()
+    manual.assert_shows(page, "check", manual.follow(page, "check", node.directory))
+    tool(node.start("corelog"), "console-producer", input="two\n")
+    node.stop()
+    assert read(node.start("apache-kafka"), 2) == ["one", "two"]
+
+
+def test_converting_a_broker_that_runs_on_zookeeper(node):
+    page, port = "docs/start/ZOOKEEPER.md", free_port()
+    node.release = "3.9.1"
+    node.properties = {"broker.id": 7, "zookeeper.connect": f"127.0.0.1:{port}", "listeners": f"PLAINTEXT://{node.address}", "log.dirs": node.data}
+    node.write()
+    with zookeeper(node.directory, port):
+        tool(node.start("apache-kafka"), "topics", "--create", "--config", "retention.ms=-1")
+        tool(node, "console-producer", input="one\n")
+        manual.follow(page, "save", node.directory, {"localhost:9092": node.address})
+        node.stop()
+    manual.follow(page, "convert", node.directory)
+    assert read(node.start("corelog", "corelog.admin.listener="), 1) == ["one"]
+    assert "retention.ms=-1" in tool(node, "topics", "--describe")
+
+
+def test_a_backup_and_its_restore(node):
+    page, paths = "docs/operate/BACKUP.md", {"/etc/corelog/": "", "/backups": "backups"}
+    node.format_by("corelog")
+    tool(node.start("corelog"), "console-producer", input="one\n")
+    manual.assert_shows(page, "backup", manual.follow(page, "backup", node.directory, paths))
+    node.kill()
+    shutil.rmtree(node.data)
+    node.data.mkdir()
+    manual.assert_shows(page, "restore", manual.follow(page, "restore", node.directory, paths))
+    assert read(node.start("corelog"), 1) == ["one"]
+
+
+@pytest.mark.loop_mount
+def test_a_full_disk(make_disk, node):
+    data = node.properties["log.dirs"] = make_disk(64).path / "data"
+    node.write()
+    node.format_by("corelog")
+    producer = KafkaProducer(bootstrap_servers=node.start("corelog").address, retries=0, enable_idempotence=False)
+
+    def takes_a_record_of_yesterday():
+        sent = producer.send("orders", bytes(500_000), timestamp_ms=int(time.time() - 86_400) * 1000)
+        producer.flush()
+        return sent.succeeded()
+
+    assert takes_a_record_of_yesterday() and not all(takes_a_record_of_yesterday() for _ in range(200))
+    changes = {"sudo ": "", "/var/lib/corelog": data, "localhost:9092": node.address}
+    assert "orders-0" in manual.follow("docs/operate/LOG_DIRS.md", "full-disk", node.directory, changes)
+    eventually(takes_a_record_of_yesterday, "writes resume")
+    producer.close()
+
+
+@pytest.mark.container
+def test_a_production_cluster_and_its_upgrade(network):
+    setup, upgrade, workstation = "docs/start/PRODUCTION.md", "docs/operate/UPGRADING.md", network.workstation
+    workstation.install(ON_THE_WORKSTATION)
+    for host in HOSTS[:3]:
+        add_machine(network, host)
+    follow(network, workstation.shell(manual.example(setup, "sh create")).out)
+
+    (job,) = yaml.safe_load(manual.example(setup, "yaml"))["scrape_configs"]
+    curl = f"curl -fsS --noproxy '*' --cacert {job['tls_config']['ca_file']} --oauth2-bearer $(<{job['authorization']['credentials_file']})"
+    for target in job["static_configs"][0]["targets"]:
+        eventually(lambda: workstation.succeeds(f"cd cluster; {curl} {job['scheme']}://{target}/metrics | grep -x 'corelog_serving 1'"), target, 60)
+
+    load = manual.example(setup, "sh check") + manual.example(setup, "sh load", {"1000000": 2000})
+    manual.assert_shows(setup, "load", workstation.shell(load + "corelog topics $admin --create --topic orders --partitions 3").out)
+
+    def has_caught_up():
+        shown = workstation.shell(manual.example(upgrade, "sh check"), check=False).out
+        return "orders" not in shown and shown.count("Follower") == 2
+
+    for host in HOSTS[:3]:
+        eventually(has_caught_up, "the cluster has caught up")
+        network.machines[host].install({"apt": "", "systemctl": "corelog restart /etc/corelog/server.properties"})
+        manual.assert_shows(upgrade, "upgrade", network.machines[host].shell(manual.example(upgrade, "sh upgrade")).out)
+    workstation.shell(manual.example(upgrade, "sh check") + manual.example(upgrade, "sh finish"))
