@@ -4,6 +4,7 @@
 //! peer's user. The usual name follows from the directory and is the same in every release. If another process holds it, the
 //! broker takes a random one and leaves that in [`NAME_FILE`].
 
+use nix::errno::Errno;
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, UnixAddr, UnixCredentials, getsockopt, sockopt};
 use nix::unistd::geteuid;
 use std::fs::{self, OpenOptions};
@@ -73,9 +74,14 @@ fn read_suffix(dir: &Path) -> io::Result<String> {
 /// Connects under one name, and checks who listens there.
 fn connect_to(dir: &Path, suffix: &str) -> io::Result<(UnixStream, UnixCredentials)> {
     let stream = UnixStream::from(socket::socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?);
-    // This bounds the connect too.
+    let address = UnixAddr::new_abstract(name(dir, suffix)?.as_bytes())?;
+    // This bounds the connect too. With a timeout, Linux does not restart the call after the process was stopped.
     stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
-    socket::connect(stream.as_raw_fd(), &UnixAddr::new_abstract(name(dir, suffix)?.as_bytes())?)?;
+    let attempt = || match socket::connect(stream.as_raw_fd(), &address) {
+        Err(Errno::EINTR) => None,
+        result => Some(result),
+    };
+    poll(REQUEST_TIMEOUT, attempt).unwrap_or(Err(Errno::EAGAIN))?;
     let peer = getsockopt(&stream, sockopt::PeerCredentials)?;
     if peer.uid() != geteuid().as_raw() && !has_access(peer.uid(), dir) {
         let why = format!("the control socket is held by user {}, who does not own the directory", peer.uid());
