@@ -52,19 +52,29 @@ impl Message {
     /// message, if that is more.
     pub fn split_off_extended(&mut self) -> Option<Self> {
         let whole = std::mem::replace(self, self.clone().without_own_tags());
-        self.fields.retain(|field| !field.is_extended);
+        let had_extended = remove_extended(&mut self.fields) | remove_extended(&mut self.shared);
         if let Some(last) = self.last_stable_version {
             self.versions.high = last;
             retain_until(&mut self.fields, last);
             retain_until(&mut self.shared, last);
         }
-        (self.versions != whole.versions || self.fields.len() < whole.fields.len()).then_some(whole)
+        (had_extended || self.versions != whole.versions || self.fields.len() < whole.fields.len()).then_some(whole)
     }
 }
 
 fn remove_own_tags(fields: &mut Vec<Field>) {
     fields.retain(|field| field.tag.is_none_or(|tag| tag < FIRST_EXTENSION_TAG));
     fields.iter_mut().for_each(|field| remove_own_tags(&mut field.fields));
+}
+
+/// Returns whether there was an `extended` field, at any depth.
+fn remove_extended(fields: &mut Vec<Field>) -> bool {
+    let mut found = false;
+    fields.retain_mut(|field| {
+        found |= field.is_extended | remove_extended(&mut field.fields);
+        !field.is_extended
+    });
+    found
 }
 
 fn retain_until(fields: &mut Vec<Field>, last_version: i16) {
