@@ -26,7 +26,7 @@ const BATCH_HEADER_BYTES: f64 = 61.0;
 /// The defaults of `segment.bytes` and `segment.ms`.
 const SEGMENT_BYTES: f64 = (1 << 30) as f64;
 const SEGMENT_SECONDS: f64 = 7.0 * 86_400.0;
-/// The most that the bench has run on one broker.
+/// A tenth of the most that the bench has run on one broker (docs/internals/SCALING.md).
 const REPLICAS_PER_BROKER_MAX: f64 = 10_000.0;
 const BROKERS_MAX: f64 = 10_000.0;
 
