@@ -49,8 +49,7 @@ fn every_target_accepts_its_seeds() {
 
 #[test]
 fn no_target_fails_on_mutated_seeds() {
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    println!("SEED={seed}");
+    let seed = corelog_base::test_support::seed();
     for target in TARGETS {
         let (seeds, mut random) = ((target.seeds)(), StdRng::seed_from_u64(seed));
         let accepted = (0..MUTATIONS).filter(|_| is_accepted(target, &mutated(&seeds, &mut random))).count();

@@ -18,6 +18,8 @@ pub mod rate_limiter;
 pub mod request_budget;
 pub mod services;
 pub mod state_budget;
+#[cfg(any(test, feature = "test-support"))]
+pub mod test_support;
 pub mod time;
 pub mod topic;
 pub mod uuid;

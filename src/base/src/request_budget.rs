@@ -240,8 +240,7 @@ mod tests {
 
     #[test]
     fn the_budget_covers_what_the_accounts_hold_and_is_never_exceeded() {
-        let seed = rand::random();
-        println!("seed {seed}");
+        let seed = crate::test_support::seed();
         let mut random = rand::rngs::StdRng::seed_from_u64(seed);
         let (budget, accounts) = (RequestBudget::new(8 * MIB), <[MemoryAccount; 8]>::default());
         for _ in 0..10_000 {

@@ -118,8 +118,7 @@ mod tests {
 
     #[test]
     fn measuring_accepts_what_decoding_accepts_and_misses_no_element() {
-        let seed = rand::random();
-        println!("seed {seed}");
+        let seed = corelog_base::test_support::seed();
         let mut random = rand::rngs::StdRng::seed_from_u64(seed);
         for _ in 0..20_000 {
             let version = random.random_range(2..=9);

@@ -48,8 +48,7 @@ mod tests {
 
     #[test]
     fn it_ends_where_reading_ends() {
-        let seed = rand::random();
-        println!("seed {seed}");
+        let seed = corelog_base::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         compare::<ProduceRequest, PartitionProduceData>(&mut random);
         compare::<FetchRequest, FetchPartition>(&mut random);

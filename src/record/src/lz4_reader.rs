@@ -78,8 +78,7 @@ mod tests {
 
     #[test]
     fn it_gives_what_the_library_gives_also_for_damaged_frames() {
-        let seed = rand::random();
-        println!("seed {seed}");
+        let seed = corelog_base::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         for round in 0..60 {
             let (len, highest) = (random.random_range(1..[300, 150_000][round % 2]), [1, 255][round / 2 % 2]);

@@ -71,8 +71,7 @@ mod tests {
 
     #[test]
     fn a_reused_context_accepts_and_refuses_what_a_new_one_does() {
-        let seed = rand::random();
-        println!("seed {seed}");
+        let seed = corelog_base::test_support::seed();
         let mut random = rand::rngs::StdRng::seed_from_u64(seed);
         let text: Vec<u8> = (0..3000).map(|_| random.random_range(b'a'..b'e')).collect();
         let frames = [zstd::encode_all(&text[..], 3).unwrap(), zstd::bulk::compress(&text, 3).unwrap()].concat();

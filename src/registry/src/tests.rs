@@ -105,7 +105,7 @@ fn random_change(random: &mut StdRng) -> Change {
 
 #[test]
 fn compaction_changes_nothing_and_no_id_gets_a_second_schema() {
-    let seed = rand::random();
+    let seed = corelog_base::test_support::seed();
     let mut random = StdRng::seed_from_u64(seed);
     for _ in 0..8 {
         let (mut topic, mut guids) = (Topic::default(), BTreeMap::new());
@@ -128,8 +128,7 @@ fn compaction_changes_nothing_and_no_id_gets_a_second_schema() {
 
 #[test]
 fn damaged_records_are_skipped_or_applied_without_a_panic() {
-    let seed = rand::random();
-    println!("seed {seed}");
+    let seed = corelog_base::test_support::seed();
     let (mut random, mut topic) = (StdRng::seed_from_u64(seed), Topic::default());
     for _ in 0..1000 {
         let _ = topic.change(&random_change(&mut random));

@@ -109,8 +109,7 @@ fn kafkas_records_are_written_again_byte_for_byte_to_the_same_partition() {
 
 #[test]
 fn damaged_records_and_snapshots_cause_no_panic() {
-    let seed = rand::random();
-    println!("seed {seed}");
+    let seed = corelog_base::test_support::seed();
     let mut random = rand::rngs::StdRng::seed_from_u64(seed);
     let (records, mut index, epochs) = (kafkas_records(), empty_index(), history(&[(0, 0), (2, 120)]));
     for _ in 0..3000 {

@@ -30,7 +30,10 @@ pub fn catalog() -> impl Iterator<Item = &'static CatalogEntry> {
 
 /// The seed of this run: `CORELOG_SEED`, or a new one; printed, so that a failure can be repeated.
 pub fn seed() -> u64 {
-    let seed = std::env::var("CORELOG_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or_else(rand::random);
+    let seed = std::env::var("CORELOG_SEED")
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or_else(corelog_base::test_support::seed);
     println!("CORELOG_SEED={seed}");
     seed
 }

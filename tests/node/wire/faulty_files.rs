@@ -264,7 +264,8 @@ impl Left {
 
 #[test]
 fn a_damaged_file_is_rebuilt_or_named() {
-    let seed = std::env::var("FAULTS_SEED").ok().and_then(|s| s.parse().ok()).unwrap_or_else(rand::random::<u64>);
+    let seed =
+        std::env::var("FAULTS_SEED").ok().and_then(|s| s.parse().ok()).unwrap_or_else(corelog_base::test_support::seed);
     println!("FAULTS_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let left = Left::make();

@@ -13,7 +13,7 @@ const SIZES: [i32; 6] = [1, 100, 1000, 5000, 40_000, 1 << 20];
 
 #[test]
 fn every_partition_gets_a_whole_first_batch_or_nothing_and_each_gets_its_turn() {
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
+    let seed = corelog_base::test_support::seed();
     let random = &mut StdRng::seed_from_u64(seed);
     for shards in [1, 2, random.random_range(3..64), 64] {
         println!("SEED={seed}, {shards} shards");

@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn whatever_parses_is_written_and_read_back_equal() {
-        let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
+        let seed = crate::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         let pieces = ["root", "corelog", ".api", "=", "=warn", "INFO", ",", "\r\n", " ", "ü", "\0"];
         for _ in 0..10_000 {

@@ -265,7 +265,7 @@ fn random_text(random: &mut StdRng, pieces: &[&str]) -> String {
 
 #[test]
 fn any_key_and_value_are_read_back() {
-    let seed = rand::random();
+    let seed = corelog_base::test_support::seed();
     let mut random = StdRng::seed_from_u64(seed);
     let pieces = ["a", " ", "\t", "\n", "\r", "\u{c}", "\\", "=", ":", "#", "!", "u", "é", "😀", "\u{feff}"];
     for _ in 0..2000 {
@@ -280,8 +280,7 @@ fn any_key_and_value_are_read_back() {
 
 #[test]
 fn every_accepted_node_is_saved_and_read_back_and_damage_causes_no_panic() {
-    let seed = rand::random();
-    println!("seed {seed}");
+    let seed = corelog_base::test_support::seed();
     let mut random = StdRng::seed_from_u64(seed);
     let setup = Setup::created("a,rack=r --config-dir /c/{id} --log-dirs /d/{id} --override compression.type=lz4");
     let first = Cluster::parse(&fs::read(&setup.path(SETUP)).unwrap()).unwrap();

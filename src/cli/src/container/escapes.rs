@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn a_written_file_is_read_back_unchanged() {
-        let seed = rand::random();
+        let seed = corelog_base::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         let alphabet: Vec<char> = "aun0 =:#!\\\n\r\t\u{c}\u{85}é😀\"".chars().collect();
         let mut text = || (0..random.random_range(0..8)).map(|_| *alphabet.choose(&mut random).unwrap()).collect();

@@ -74,7 +74,7 @@ fn variables_become_keys() {
 
 #[test]
 fn any_key_can_be_written_as_a_variable() {
-    let seed = rand::random();
+    let seed = corelog_base::test_support::seed();
     let mut random = StdRng::seed_from_u64(seed);
     for _ in 0..1000 {
         let pieces = [("a", "A"), (".b", "_B"), ("_9", "__9"), ("-é", "___É"), (".port", "_PORT")];
@@ -139,7 +139,7 @@ fn only_the_drop_in_image_has_bitnamis_default_password_and_only_for_its_variabl
 
 #[test]
 fn any_user_and_password_stay_text_in_a_jaas_entry() {
-    let seed = rand::random();
+    let seed = corelog_base::test_support::seed();
     let mut random = StdRng::seed_from_u64(seed);
     let alphabet: Vec<char> = "an7\"'\\=@./*#${}é".chars().collect();
     let mut text = || (0..random.random_range(1..8)).map(|_| *alphabet.choose(&mut random).unwrap()).collect();

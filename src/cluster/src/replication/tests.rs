@@ -142,8 +142,7 @@ fn consumers_are_sent_only_to_an_in_sync_follower_that_has_their_offset() {
 
 #[test]
 fn the_leaders_session_always_holds_exactly_the_partitions_that_are_due() {
-    let seed = rand::random();
-    println!("seed {seed}");
+    let seed = corelog_base::test_support::seed();
     let mut random = StdRng::seed_from_u64(seed);
     let (mut session, mut at_leader, mut logs) = (FetchSession::default(), BTreeMap::new(), BTreeMap::new());
     for step in 0..5_000 {
@@ -174,8 +173,7 @@ fn the_leaders_session_always_holds_exactly_the_partitions_that_are_due() {
 
 #[test]
 fn several_changes_between_two_requests_name_each_topic_and_partition_once() {
-    let seed = rand::random();
-    println!("seed {seed}");
+    let seed = corelog_base::test_support::seed();
     let mut random = StdRng::seed_from_u64(seed);
     let id_of = |number: u8| TopicIdPartition { topic_id: Uuid([number % 3; 16]), partition: i32::from(number / 3) };
     let (mut session, mut at_leader, mut logs) = (FetchSession::default(), BTreeMap::new(), BTreeMap::new());

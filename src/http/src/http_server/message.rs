@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn any_text_survives_a_query_and_a_cut_escape_is_refused() {
-        let seed = rand::random();
+        let seed = corelog_base::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         for _ in 0..1000 {
             let text: String = (0..random.random_range(1..8)).map(|_| random.random::<char>()).collect();

@@ -268,8 +268,7 @@ fn a_reader_that_stalls_is_closed_or_evicted() {
 
 #[test]
 fn damaged_requests_do_not_stop_the_server() {
-    let seed = rand::random();
-    println!("seed {seed}");
+    let seed = corelog_base::test_support::seed();
     simulate(async move |_| {
         let mut random = StdRng::seed_from_u64(seed);
         let valid = "POST http://h:1/echo?a=%20 HTTP/1.1\r\nHost: [::1]:2\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n";

@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn any_request_is_a_route_or_a_client_error() {
-        let seed = rand::random();
+        let seed = corelog_base::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         let words = "subjects versions schemas ids guids config mode contexts compatibility metadata latest -1 0 \
                      2147483648 %ff % : :. :.: é";

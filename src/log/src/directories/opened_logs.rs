@@ -63,8 +63,7 @@ mod tests {
 
     #[test]
     fn logs_are_taken_once_in_any_order_and_their_memory_is_released() {
-        let seed = rand::random();
-        println!("seed {seed}");
+        let seed = corelog_base::test_support::seed();
         let id = |partition| TopicIdPartition { topic_id: Uuid::ZERO, partition };
         let (mut opened, mut partitions) = (OpenedLogs::default(), Vec::from_iter(0..5_000));
         opened.insert(id(7), -1);

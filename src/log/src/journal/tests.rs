@@ -360,7 +360,8 @@ fn a_commit_has_the_documented_bytes() {
 
 #[test]
 fn random_appends_rolls_truncations_and_power_cuts_keep_exactly_the_acknowledged_records() {
-    let first: u64 = std::env::var("LOG_MODEL_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
+    let first: u64 = std::env::var("LOG_MODEL_SEED")
+        .map_or_else(|_| corelog_base::test_support::seed(), |seed| seed.parse().unwrap());
     for seed in (0..4).map(|run| first.wrapping_add(run)) {
         println!("LOG_MODEL_SEED={seed}");
         let mut random = StdRng::seed_from_u64(seed);

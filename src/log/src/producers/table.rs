@@ -85,8 +85,7 @@ mod tests {
 
     #[test]
     fn it_behaves_like_a_tree_and_keeps_one_entry_outside_it() {
-        let seed = rand::random();
-        println!("seed {seed}");
+        let seed = corelog_base::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         let (mut table, mut model) = (ProducerTable::<u32>::default(), BTreeMap::new());
         for step in 0..10_000 {

@@ -43,7 +43,7 @@ fn config() -> LogConfig {
 
 impl Tail {
     fn make() -> Self {
-        let seed = number("LOG_FAULT_SEED").unwrap_or_else(rand::random::<u64>);
+        let seed = number("LOG_FAULT_SEED").unwrap_or_else(corelog_base::test_support::seed);
         println!("LOG_FAULT_SEED={seed}");
         let mut random = StdRng::seed_from_u64(seed);
         let dir = tempfile::tempdir().unwrap();

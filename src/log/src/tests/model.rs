@@ -146,7 +146,7 @@ fn a_log_behaves_as_its_model_under_random_operations() {
         Ok(seed) => vec![seed.parse().unwrap()],
         Err(_) => {
             let runs = std::env::var("LOG_MODEL_RUNS").ok().and_then(|n| n.parse().ok()).unwrap_or(12);
-            (0..runs).map(|_| rand::rng().random()).collect()
+            (corelog_base::test_support::seed()..).take(runs).collect()
         }
     };
     for seed in seeds {

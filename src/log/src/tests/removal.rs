@@ -56,7 +56,8 @@ fn intact_in(dir: &Path) -> Vec<i64> {
 
 #[test]
 fn recovery_keeps_every_intact_batch_whatever_is_damaged() {
-    let first: u64 = std::env::var("LOG_MODEL_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
+    let first: u64 = std::env::var("LOG_MODEL_SEED")
+        .map_or_else(|_| corelog_base::test_support::seed(), |seed| seed.parse().unwrap());
     for seed in (0..100).map(|run| first.wrapping_add(run)) {
         println!("LOG_MODEL_SEED={seed}");
         let (mut random, dir) = (StdRng::seed_from_u64(seed), tempfile::tempdir().unwrap());

@@ -9,8 +9,7 @@ use rand::{Rng, SeedableRng};
 const ROUNDS: usize = 300;
 
 fn random() -> StdRng {
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |text| text.parse().unwrap());
-    println!("SEED={seed}");
+    let seed = corelog_base::test_support::seed();
     StdRng::seed_from_u64(seed)
 }
 

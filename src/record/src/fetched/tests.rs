@@ -81,8 +81,7 @@ fn a_batch_beyond_the_limit_is_unreadable() {
 
 #[test]
 fn a_damaged_batch_yields_no_record_and_does_not_skip_the_next() {
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    println!("SEED={seed}");
+    let seed = corelog_base::test_support::seed();
     let mut random = StdRng::seed_from_u64(seed);
     for _ in 0..2000 {
         let mut damaged = if random.random() { plain(0, 3) } else { entry(1, 2, 5, 0, None, Some(b"a")) };

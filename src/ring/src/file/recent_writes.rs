@@ -150,8 +150,7 @@ mod tests {
 
     #[test]
     fn a_read_gives_the_bytes_of_the_file_or_nothing_and_memory_is_bounded() {
-        let seed = rand::random();
-        println!("seed {seed}");
+        let seed = corelog_base::test_support::seed();
         let (mut random, mut hits) = (StdRng::seed_from_u64(seed), 0);
         let mut files: Vec<(FileTail, Vec<u8>)> = (0..40).map(|_| (FileTail::new(), Vec::new())).collect();
         for step in 0..40_000 {

@@ -224,8 +224,7 @@ mod tests {
 
     #[test]
     fn blocks_keep_their_content_and_alignment_and_the_cache_is_bounded() {
-        let seed = rand::random();
-        println!("seed {seed}");
+        let seed = corelog_base::test_support::seed();
         let mut random = rand::rngs::StdRng::seed_from_u64(seed);
         let mut live: Vec<(*mut u8, Layout, u8)> = Vec::new();
         set_caching(true);

@@ -109,8 +109,7 @@ fn compare(rng: &mut StdRng, acls: &AclsImage, plain: &BTreeMap<Uuid, Acl>, reso
 
 #[test]
 fn decisions_are_those_of_the_model_while_acls_come_and_go() {
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    println!("SEED={seed}");
+    let seed = corelog_base::test_support::seed();
     let rng = &mut StdRng::seed_from_u64(seed);
     for ids in [3, 10, 30, 100, 255] {
         let types = [pick(rng, ResourceType::ALL), pick(rng, ResourceType::ALL)];

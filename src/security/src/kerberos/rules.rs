@@ -135,8 +135,7 @@ mod tests {
     }
 
     fn seeded() -> StdRng {
-        let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-        println!("SEED={seed}");
+        let seed = corelog_base::test_support::seed();
         StdRng::seed_from_u64(seed)
     }
 

@@ -86,8 +86,7 @@ fn exchange(
 }
 
 fn seeded() -> StdRng {
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    println!("SEED={seed}");
+    let seed = corelog_base::test_support::seed();
     StdRng::seed_from_u64(seed)
 }
 

@@ -31,8 +31,7 @@ static IDENTITY: LazyLock<rcgen::CertifiedKey<rcgen::KeyPair>> =
 type Client = StreamOwned<ClientConnection, TcpStream>;
 
 fn seed() -> u64 {
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    println!("SEED={seed}");
+    let seed = corelog_base::test_support::seed();
     seed
 }
 

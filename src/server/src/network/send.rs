@@ -251,8 +251,7 @@ mod tests {
 
     #[test]
     fn memory_and_file_ranges_of_any_size_arrive_in_order_whether_cached_or_not() {
-        let seed = rand::random();
-        println!("seed {seed}");
+        let seed = corelog_base::test_support::seed();
         on_each_backend(async || {
             let mut random = rand::rngs::StdRng::seed_from_u64(seed);
             let dir = tempfile::tempdir().unwrap();

@@ -6,8 +6,7 @@ use crate::pattern::re2::{Alphabet, EFFORT_MAX, Re2};
 use rand::prelude::*;
 
 fn seeded() -> StdRng {
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    println!("SEED={seed}");
+    let seed = crate::test_support::seed();
     StdRng::seed_from_u64(seed)
 }
 

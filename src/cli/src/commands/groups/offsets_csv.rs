@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn any_group_makes_the_round_trip_and_no_text_panics() {
-        let seed = rand::random();
+        let seed = corelog_base::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         let letters = ['a', '1', '\u{e9}', ',', '"', ' ', '\t', '\r', '\n', '\u{a0}', '#', '\\'];
         for _ in 0..5000 {

@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn any_label_is_read_back_and_a_cut_line_is_skipped() {
-        let seed = rand::random();
+        let seed = corelog_base::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         for _ in 0..500 {
             let text: String = (0..8).filter_map(|_| "\"\\\n{}=, n1é".chars().choose(&mut random)).collect();

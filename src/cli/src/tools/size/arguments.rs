@@ -147,8 +147,7 @@ mod tests {
 
     #[test]
     fn random_text_is_refused_or_in_range() {
-        let seed = rand::random();
-        println!("seed {seed}");
+        let seed = corelog_base::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         let parts = ["0", "1", "99", ".", "e", "-", "_", " ", "k", "TB", "d", "é", "inf", "NaN"];
         for _ in 0..5000 {

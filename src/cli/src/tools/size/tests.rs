@@ -108,8 +108,7 @@ fn impossible_workloads_are_refused_and_risky_ones_get_a_note() {
 
 #[test]
 fn a_random_workload_fits_the_planned_machines() {
-    let seed = rand::random();
-    println!("seed {seed}");
+    let seed = corelog_base::test_support::seed();
     let mut random = StdRng::seed_from_u64(seed);
     let mut input = input("");
     for _ in 0..1000 {

@@ -90,8 +90,7 @@ fn batches_that_are_cut_off_or_of_a_later_leader_are_left_out() {
 
 #[test]
 fn a_damaged_batch_is_never_appended() {
-    let seed = rand::random();
-    println!("seed {seed}");
+    let seed = corelog_base::test_support::seed();
     let mut random = StdRng::seed_from_u64(seed);
     with_follower(i64::MAX, async |follower| {
         for _ in 0..2_000 {

@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn any_name_is_found_as_written_and_only_it_when_escaped() {
-        let seed = rand::random();
+        let seed = corelog_base::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         let letters: Vec<char> = "ab*?{},\\()[.|$é ".chars().collect();
         let mut name = || (0..4).map(|_| letters[random.random_range(0..letters.len())]).collect::<String>();

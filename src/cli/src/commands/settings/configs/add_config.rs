@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_password_is_taken_as_typed_or_refused() {
-        let seed = rand::random();
+        let seed = corelog_base::test_support::seed();
         let mut random = StdRng::seed_from_u64(seed);
         for _ in 0..5000 {
             let letters = ['a', '[', ']', ',', '=', '"', '\\', '\u{a0}'];

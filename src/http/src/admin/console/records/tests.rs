@@ -15,8 +15,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 fn seeded() -> StdRng {
-    let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
-    println!("SEED={seed}");
+    let seed = corelog_base::test_support::seed();
     StdRng::seed_from_u64(seed)
 }
 
