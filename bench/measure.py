@@ -37,8 +37,9 @@ def running(binary: Path | None, properties: dict[str, object], parent: Path | N
     """A broker in a new directory, by default under TMPDIR."""
     broker = MeasuredBroker(Path(tempfile.mkdtemp(dir=parent)).resolve(), **properties)
     broker.binary = binary and binary.resolve()
+    broker.is_corelog = binary is not None
     try:
-        yield broker.start(until="ready" if binary else None)
+        yield broker.start()
     finally:
         broker.remove()
 

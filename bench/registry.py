@@ -79,7 +79,7 @@ def validation(broker: Broker) -> None:
 
 def load(broker: Broker, text_bytes: int) -> None:
     ask(broker, 20, 5, TopicNames=["plain", "topic0"], TimeoutMs=30000)
-    without = broker.restart(until="ready", corelog_registry_listener="").resident_mib()
+    without = broker.restart(corelog_registry_listener="").resident_mib()
     broker.stop()
     began = time.monotonic()
     registry = Registry(broker.start(**REGISTRY))
@@ -93,7 +93,7 @@ def main(broker: Broker) -> None:
     texts, records = many_versions(VERSIONS)
     create_topics(broker, TOPIC, cleanup_policy="compact")
     send(broker, TOPIC, records[:LOOKED_UP])
-    look_ups("corelog", Registry(broker.restart(until="ready", **REGISTRY)).port, broker.pid)
+    look_ups("corelog", Registry(broker.restart(**REGISTRY)).port, broker.pid)
     if os.environ.get("KARAPACE"):
         with karapace(broker) as baseline:
             look_ups("Karapace", baseline.port, baseline.pid)

@@ -15,13 +15,13 @@ from harness.broker import IS_CORELOG, Broker
 from harness.browser import Browser
 from harness.cluster import Cluster
 from harness.machines import Network
-from harness.paths import BROKER, LONG, SCRATCH
+from harness.paths import BROKER, LONG, SCRATCH, SEED
 
 FAILED = pytest.StashKey[bool]()
 
 
 def pytest_report_header():
-    return [f"broker under test: {BROKER}"]
+    return [f"broker under test: {BROKER}", f"SEED={SEED}"]
 
 
 def _absent_markers():
@@ -193,9 +193,9 @@ def make_disk():
 
 
 @pytest.fixture
-def seed():
-    """What is random in a scenario comes from this; `SEED=n` repeats it."""
-    chosen = int(os.environ.get("SEED", random.SystemRandom().randrange(1 << 32)))
+def seed(request):
+    """The scenario's source of random choices. To keep a seed that found a fault: `parametrize("seed", [SEED, 4711], indirect=True)`."""
+    chosen = getattr(request, "param", SEED)
     print(f"SEED={chosen}")
     return random.Random(chosen)
 

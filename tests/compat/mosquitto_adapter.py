@@ -31,7 +31,7 @@ class Server:
         self.node = Broker(Path(self.directory.name) / "node", corelog_mqtt_listener=f"127.0.0.1:{port}")
         self.node.mqtt = {"mqtt": port}
         # The first client waits for the topics.
-        with Client(self.node.start(until="ready")) as client:
+        with Client(self.node.start()) as client:
             client.publish("first")
 
     def terminate(self) -> None:

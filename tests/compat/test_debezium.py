@@ -3,7 +3,6 @@ stopped and killed and the broker is killed. Offsets of the connector, and all i
 
 import itertools
 import json
-import os
 import random
 from collections import Counter
 
@@ -11,11 +10,10 @@ import pytest
 
 from harness import clients
 from harness.connect import Worker, wait_for
-from harness.paths import TOOLS
+from harness.paths import SEED, TOOLS
 from harness.postgres import DATABASE, Postgres
 from harness.process import Late, run
 
-SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))
 TOPIC, ROWS, CHANGES = "shop.public.items", 200, 400
 
 

@@ -38,7 +38,7 @@ def test_paho(make_broker, name):
     suite, test = name.split(":")
     # That test needs a filter that is refused.
     keys = {"corelog_mqtt_subscribe_filters": "allowed/#"} if test == "test_subscribe_failure" else {}
-    node = mqtt.listen(make_broker(**keys)).start(until="ready")
+    node = mqtt.listen(make_broker(**keys)).start()
     with mqtt.Client(node) as client:
         client.publish("first")
     check(PAHO, paho_suite.command(suite, test, node.mqtt["mqtt"]))

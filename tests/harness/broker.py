@@ -9,6 +9,7 @@ from pathlib import Path
 from .jvm import java, kafka
 from .paths import BROKER, CORELOG, NODE_RELEASE
 from .process import Late, die_with_us, free_port, run, until_listens, until_nobody_listens, until_logs, until_threads_are_idle
+from .readiness import Readiness
 
 IS_CORELOG = BROKER == "corelog"
 #: Apache Kafka takes its time
@@ -31,6 +32,8 @@ class Broker:
         self.nofile = None
         #: what starts the command, for example in a container (`container.py`)
         self.prefix = []
+        self.is_corelog = IS_CORELOG
+        self._http_ports, self._open_ports = {}, set()
 
     @property
     def address(self):
@@ -52,7 +55,7 @@ class Broker:
         if not IS_CORELOG:
             return self._kafka_command(properties)
         argv = [str(CORELOG)]
-        for key, value in properties.items():
+        for key, value in self.with_http_ports(properties).items():
             argv += ["--override", f"{key}={value}"]
         return argv
 
@@ -82,23 +85,51 @@ class Broker:
         limits = [] if self.nofile is None else ["prlimit", f"--nofile={self.nofile}:{self.nofile}"]
         return [*limits, *self.prefix, *argv]
 
+    def with_http_ports(self, properties):
+        """Replaces port 0 of the HTTP listeners by a free port, because only the log would name the one that the node chose."""
+        properties = dict(properties)
+        for key in ("corelog.admin.listener", "corelog.registry.listener"):
+            if properties.get(key):
+                host, _, port = properties[key].rpartition(":")
+                self._http_ports[key] = int(port) or self._http_ports.get(key) or free_port()
+                properties[key] = f"{host}:{self._http_ports[key]}"
+        return properties
+
+    def http_port(self, key):
+        """The port of that listener, once it is open."""
+        port = self._http_ports[key]
+        if port not in self._open_ports:
+            until_listens(port, self.process, self.tail, within=30, pause=0.005)
+            self._open_ports.add(port)
+        return port
+
+    def spawn(self, **environment):
+        """Starts the process without waiting for it."""
+        self._http_ports, self._open_ports = {}, set()  # the kernel may still hold the ports of a killed process
+        command = die_with_us(self._limited(self.command()))
+        with open(self.log, "ab") as log:
+            self.process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory, env=os.environ | environment
+            )
+
     def start(self, until=None, **properties):
         """Starts it and returns when it is ready, or has logged `until`; further properties stay for later
         starts."""
         logged = self.log.stat().st_size if self.log.exists() else 0
         self.properties.update({key.replace("_", "."): str(value) for key, value in properties.items()})
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(
-                die_with_us(self._limited(self.command())), stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory
-            )
+        self._readiness = Readiness()
+        self.spawn(NOTIFY_SOCKET=self._readiness.address)
         if until:
             until_logs(until, self.log, logged, self.process, within=START_DEADLINE)
-            return self
-        until_listens(self.port, self.process, self.tail, within=START_DEADLINE, pause=0.005 if IS_CORELOG else 0.1)
-        # The first core listens before the node is ready. Only a text log at level INFO in this file shows when it is.
-        if "[corelog.broker.banner] INFO" in self.read_log(logged):
-            until_logs("INFO ready\n", self.log, logged, self.process, within=START_DEADLINE)
+        else:
+            self.wait_until_ready(START_DEADLINE)
         return self
+
+    def wait_until_ready(self, within):
+        if self.is_corelog:
+            self._readiness.wait(self.process, self.tail, within)
+        else:
+            until_listens(self.port, self.process, self.tail, within=within, pause=0.1)
 
     def running(self):
         return self.process is not None and self.process.poll() is None

@@ -18,14 +18,13 @@ import shutil
 import signal
 import socket
 import struct
-import subprocess
 from pathlib import Path
 
 from . import paths
 from .broker import IS_CORELOG, Broker
 from .cluster_admin import DEADLINE, ClusterAdmin, dotted, wait_for
 from .jvm import kafka, made_once
-from .process import die_with_us, free_port, run
+from .process import free_port, run
 
 JAVA = "java"
 #: with BROKER=apache-kafka every broker is Apache Kafka, which proves the scenario
@@ -104,7 +103,7 @@ class ClusterNode(Broker):
             **self.cluster.properties,
             **self.properties,
         }
-        text = "".join(f"{key}={value}\n" for key, value in properties.items() if value is not None)
+        text = "".join(f"{key}={value}\n" for key, value in self.with_http_ports(properties).items() if value is not None)
         self.file.write_text(text.replace("{host}", self.host).replace("{port}", str(self.port)))
         return properties
 
@@ -143,9 +142,7 @@ class ClusterNode(Broker):
         assert not self.running(), f"node {self.id} is running already"
         self.kind, self.frozen = kind or self.kind, False
         self.configure(**properties)
-        command = die_with_us(self._limited(self.command()))
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory)
+        self.spawn()
         return self.wait_until_serving() if wait else self
 
     def wait_until_serving(self):

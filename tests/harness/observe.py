@@ -21,7 +21,7 @@ def eventually(look, what, within=30):
 
 
 def admin_port(broker):
-    return int(eventually(lambda: re.findall(r":(\d+)/metrics", broker.read_log()), "the admin listener")[-1])
+    return broker.http_port("corelog.admin.listener")
 
 
 def get(broker, path, authorization=None, tls=None):

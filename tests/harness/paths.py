@@ -20,5 +20,7 @@ TOOLS_RELEASE = "4.3.1"
 NODE_RELEASE = os.environ.get("KAFKA_RELEASE", "4.4.0")
 LOG4J = ROOT / "tests" / "harness" / "log4j2.xml"
 RELOAD4J = ROOT / "tests" / "harness" / "log4j.properties"
+#: All random choices of the scenarios follow from it. CI always uses the default.
+SEED = int(os.environ.get("SEED", 1))
 #: The long form of the scenarios (tests/README.md).
 LONG = os.environ.get("LONG") == "1"

@@ -123,7 +123,7 @@ class Running:
 
 
 #: a node may bind its port long after it got it
-_HANDED_OUT = deque(maxlen=200)
+_HANDED_OUT = deque(maxlen=400)
 
 
 def _bindable(port):

@@ -4,7 +4,6 @@ import base64
 import http.client
 import json
 import os
-import re
 import shlex
 from contextlib import contextmanager
 from urllib.parse import quote
@@ -12,7 +11,6 @@ from urllib.parse import quote
 from kafka.record import MemoryRecords, MemoryRecordsBuilder
 
 from .console import ask
-from .observe import eventually
 from .process import Running, free_port
 
 REGISTRY = {"corelog.registry.listener": "127.0.0.1:0"}
@@ -31,9 +29,7 @@ def basic(user, password=None):
 
 class Registry:
     def __init__(self, broker=None, headers=(), tls=None, port=None):
-        since_start = lambda: broker.read_log().rsplit("[corelog.broker.banner] INFO corelog ", 1)[-1]
-        logged = lambda: re.findall(r"schema registry on \S+:(\d+)", since_start())
-        self.port = port or int(eventually(logged, "the registry's listener")[-1])
+        self.port = port or broker.http_port("corelog.registry.listener")
         self.headers, self.tls = dict(headers), tls
         self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.port}"
 

@@ -94,7 +94,12 @@ def test_a_topic_is_replaced_while_its_log_moves_to_another_directory(make_clust
     limit_moves(1 << 30)
     broker.restart()
     target = move()
-    wait_for(lambda: directories() == [target / "moving-0"] and "was moved" in broker.tail(), "the new log moves")
+
+    def described():
+        results = cluster.ask(35, 4, Topics=[{"Topic": "moving", "Partitions": [0]}])["Results"]
+        return [(it["LogDir"], log["IsFutureKey"]) for it in results for topic in it["Topics"] for log in topic["Partitions"]]
+
+    wait_for(lambda: directories() == [target / "moving-0"] and described() == [(str(target), False)], "the new log moves")
 
 
 def test_a_leader_without_a_session_takes_writes_only_while_it_cannot_have_been_replaced(cluster):

@@ -101,7 +101,7 @@ def test_a_restart_takes_the_new_program_and_refuses_what_would_not_start(make_c
     node.format()
     node.command = lambda: [str(program), str(node.file)]
     node.start()
-    wait_for_log(node, "ready")
+    wait_for(lambda: corelog("status", "-c", node.file, check=False).code == 0, "the node is ready")
     filled(node.cluster, "alone", [1])
 
     def refused(word):

@@ -122,7 +122,7 @@ def test_replicas_on_a_full_disk_give_way_and_return(disk, make_cluster, control
         wait_for(lambda: fetch_error() == NOT_LEADER_OR_FOLLOWER, "broker 1 refuses consumers", 30)
         write(cluster, "led", b"meanwhile")
         write(cluster, "followed", b"meanwhile")
-        assert "ISR expanded" not in cluster[2].read_log()
+        assert metric(cluster[2], "kafka_server_replicamanager_isrexpands_total") == 0
         assert read(cluster, "single")[0] == b"before" and cluster.produce("single", [b"refused"]) == KAFKA_STORAGE_ERROR
         cluster.create_topic("new", [[1, 2, 3]])
         write(cluster, "new", b"meanwhile")

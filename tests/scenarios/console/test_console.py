@@ -18,12 +18,12 @@ FAR = 2**62 + 1
 @pytest.fixture(scope="module")
 def node(_module_brokers):
     node = _module_brokers(corelog_console_allow_changes="true", offsets_topic_num_partitions=2, group_initial_rebalance_delay_ms=0, **ADMIN)
-    create_topics(node.start(until="ready"), "orders", "odd", "far", *[f"bulk-{n}" for n in range(60)])
+    create_topics(node.start(), "orders", "odd", "far", *[f"bulk-{n}" for n in range(60)])
     node.stop()
     for file in (node.data / "far-0").glob("0*"):
         file.unlink()
     (node.data / "far-0" / f"{FAR:020}.log").touch()
-    node.start(until="ready")
+    node.start()
     for codec in range(5):
         values = [b'{"order":%d,"id":9007199254740993}' % n for n in range(codec * 24, codec * 24 + 24)]
         produce(node, "orders", values, codec=codec, time=THEN + codec * 24_000)
@@ -46,7 +46,7 @@ def test_the_first_page_is_small_and_cannot_parse_text_as_html(page, console):
 
 
 def test_the_overview_shows_the_lag_and_the_error_of_tiered_storage(page, make_broker, tmp_path):
-    broker = make_broker(**QUICK, **ADMIN, corelog_remote_url=tmp_path.as_uri()).start(until="ready")
+    broker = make_broker(**QUICK, **ADMIN, corelog_remote_url=tmp_path.as_uri()).start()
     tmp_path.rmdir()
     Topic(Standalone(broker), "events").write(15)
     page.open(f"http://127.0.0.1:{Console(broker).port}/").sees("Degraded", "Tiered storage fails: cannot upload a segment of events-0")
@@ -174,7 +174,7 @@ def test_pages_fit_a_phone_in_the_dark_and_charts_have_values(page, console):
 def test_a_link_survives_the_login_and_an_outage_is_shown(page, make_broker):
     broker = make_broker(corelog_admin_listener=f"127.0.0.1:{free_port()}")
     add_listener(broker, "CLIENTS", {"PLAIN": PLAIN_USERS})
-    page.open(Console(broker.start(until="ready")).url("groups")).sees("Log in")
+    page.open(Console(broker.start()).url("groups")).sees("Log in")
     page.type("alice").press("Tab").type("wrong").press("Enter").sees("Wrong user name")
     page.type("alice-secret").press("Enter").sees("No groups", "User:alice", "read-only")
     broker.stop()

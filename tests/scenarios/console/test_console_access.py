@@ -22,7 +22,7 @@ ALICE = {"user": "alice", "secret": "alice-secret"}
 
 @pytest.fixture(scope="module")
 def plain(_module_brokers):
-    return _module_brokers(offsets_topic_num_partitions=1, group_coordinator_append_linger_ms=0, **ADMIN).start(until="ready")
+    return _module_brokers(offsets_topic_num_partitions=1, group_coordinator_append_linger_ms=0, **ADMIN).start()
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +30,7 @@ def secured(_module_brokers):
     broker = _module_brokers(super_users="User:ANONYMOUS;User:carol", corelog_console_allow_changes="true", corelog_admin_token="scraper",
                              offsets_topic_num_partitions=1, **AUTHORIZER, **ADMIN)
     add_listener(broker, "CLIENTS", {"PLAIN": PLAIN_USERS, "SCRAM-SHA-512": {}, "OAUTHBEARER": {"unsecuredLoginStringClaim_sub": "x"}})
-    return broker.start(until="ready")
+    return broker.start()
 
 
 def test_foreign_hosts_origins_and_proxies_are_refused_and_nothing_can_be_changed(plain):
@@ -58,7 +58,7 @@ def test_browsers_do_not_use_up_the_connections_of_scrapers(plain):
 
 
 def test_queued_logins_leave_room_for_probes(make_broker):
-    broker = make_broker(corelog_admin_password="human", corelog_admin_health_public="true", **ADMIN).start(until="ready")
+    broker = make_broker(corelog_admin_password="human", corelog_admin_health_public="true", **ADMIN).start()
     connections = [http.client.HTTPConnection("127.0.0.1", Console(broker).port, timeout=60) for _ in range(200)]
     for connection in connections:
         connection.request("GET", "/console/icon.svg")
@@ -91,12 +91,12 @@ def test_pages_of_records_and_lists_of_groups_are_bounded(plain):
 
 
 def test_a_listener_opened_for_prometheus_has_no_console_until_it_is_enabled(make_broker):
-    broker = make_broker(corelog_admin_listener="0.0.0.0:0").start(until="ready")
+    broker = make_broker(corelog_admin_listener="0.0.0.0:0").start()
     assert "corelog.console.enable=true" in Console(broker).request("topics")[1]["error"]
-    console = Console(broker.restart(until="ready", corelog_console_enable="true", corelog_console_hosts="Kafka.example"))
+    console = Console(broker.restart(corelog_console_enable="true", corelog_console_hosts="Kafka.example"))
     assert [console.status("topics", headers={"Host": host}) for host in ("kafka.example:443", "other.example")] == [200, 403]
     assert "can read all records" in broker.read_log()
-    broker.restart(until="ready", corelog_console_enable="false", **ADMIN)
+    broker.restart(corelog_console_enable="false", **ADMIN)
     assert [get(broker, path)[0] for path in ("/console/", "/metrics")] == [403, 200]
 
 
@@ -107,12 +107,12 @@ def test_no_password_opens_a_cluster_that_passwords_do_not_open(make_broker, tmp
         ca = authority(tmp_path)
         keys = ca.issue("broker").key_store() | ca.trust_store() | {"ssl.client.auth": "required"}
         add_listener(broker, "CLIENTS", {"PLAIN": PLAIN_USERS} if control == "SASL_SSL" else {}, keys, control)
-    console = Console(broker.start(until="ready"))
+    console = Console(broker.start())
     assert {console.status("topics"), console.status("login", ALICE), console.status("login", {"user": "admin", "secret": "scraper"})} == {401}
 
 
 def test_the_admin_password_logs_in_but_not_the_token_beside_it(make_broker):
-    console = Console(make_broker(corelog_admin_password="human", corelog_admin_token="scraper", **ADMIN).start(until="ready"))
+    console = Console(make_broker(corelog_admin_password="human", corelog_admin_token="scraper", **ADMIN).start())
     assert {console.status("topics"), console.status("login", {"secret": "scraper"}), console.status("login", {"user": "x", "secret": "human"})} == {401}
     assert console.log_in(user="admin", secret="human").status("topics") == 200
 
@@ -120,7 +120,7 @@ def test_the_admin_password_logs_in_but_not_the_token_beside_it(make_broker):
 def test_a_client_certificate_names_the_user(make_broker, tmp_path):
     ca = authority(tmp_path)
     broker = make_broker(corelog_console_login="certificate", corelog_admin_ssl_client_auth="requested", **ca.issue("broker").key_store(), **ca.trust_store(), **ADMIN)
-    console = Console(broker.start(until="ready"), ssl.create_default_context(cafile=ca.certificate))
+    console = Console(broker.start(), ssl.create_default_context(cafile=ca.certificate))
     assert console.status("topics") == 401
     console.tls.load_cert_chain(ca.issue("alice", "/CN=alice").pem)
     assert console("session")["user"]["principal"] == "User:CN=alice"

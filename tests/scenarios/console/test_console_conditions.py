@@ -3,7 +3,6 @@
 import base64
 import json
 import operator
-import os
 import random
 import re
 from decimal import Decimal
@@ -12,6 +11,7 @@ import pytest
 
 from harness.console import Console, create_topics, produce
 from harness.observe import ADMIN
+from harness.paths import SEED
 from harness.registry import REGISTRY, Registry, record
 
 pytestmark = [pytest.mark.corelog, pytest.mark.timeout(300)]
@@ -27,7 +27,7 @@ SCHEMAS = {
 
 @pytest.fixture(scope="module")
 def node(_module_brokers):
-    return _module_brokers(corelog_console_allow_changes="true", **ADMIN, **REGISTRY).start(until="ready")
+    return _module_brokers(corelog_console_allow_changes="true", **ADMIN, **REGISTRY).start()
 
 
 def condition(rng, fold):
@@ -43,9 +43,7 @@ def condition(rng, fold):
 
 @pytest.mark.parametrize("kind", SCHEMAS)
 def test_a_search_finds_the_same_as_testing_each_decoded_record(node, kind):
-    seed = int(os.environ.get("SEED", random.getrandbits(32)))
-    print(f"SEED={seed}")
-    rng, console = random.Random(seed), Console(node)
+    rng, console = random.Random(SEED), Console(node)
     create_topics(node, kind)
     prefix = b"\0" + Registry(node).register(f"{kind}-value", SCHEMAS[kind], schemaType=kind).to_bytes(4, "big")
     values = [{name: rng.choice(choices) for name, choices in CHOICES.items()} for _ in range(20)]

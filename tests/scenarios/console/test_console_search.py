@@ -24,7 +24,7 @@ def node(_module_brokers):
     registry = f"127.0.0.1:{free_port()}"
     node = _module_brokers(corelog_console_allow_changes="true", corelog_console_search_bytes_per_second=BYTES_PER_SECOND,
                            corelog_registry_listener=registry, offsets_topic_num_partitions=1, transaction_state_log_num_partitions=1, **ADMIN)
-    node.start(until="ready").registry = registry
+    node.start().registry = registry
     create_topics(node, "orders", partitions=4)
     for n in range(120):
         value = json.dumps({"order": n, "customer": {"name": "Jürgen" if n % 40 == 7 else MARKUP}})

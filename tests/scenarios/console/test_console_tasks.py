@@ -24,7 +24,7 @@ MARKUP = "<img src=x>"
 @pytest.fixture(scope="module")
 def node(_module_brokers):
     node = _module_brokers(corelog_console_allow_changes="true", offsets_topic_num_partitions=1, group_initial_rebalance_delay_ms=0, **ADMIN, **REGISTRY)
-    Registry(node.start(until="ready")).register("first", '"long"')
+    Registry(node.start()).register("first", '"long"')
     return node
 
 

@@ -77,8 +77,7 @@ def test_systemd_is_told_of_start_restart_and_stop(make_broker):
         systemd.settimeout(60)
         messages = iter(lambda: systemd.recv(1000).decode().split("\n")[0], None)
         states = (message for message in messages if not message.startswith("EXTEND_TIMEOUT_USEC="))
-        broker.prefix = ["env", f"NOTIFY_SOCKET=@corelog-test-notify-{os.getpid()}"]
-        broker.start(until="corelog")
+        broker.spawn(NOTIFY_SOCKET=f"@corelog-test-notify-{os.getpid()}")
         assert next(states) == "READY=1"
         socket.create_connection(("127.0.0.1", broker.port)).close()
         run([CORELOG, "restart", "--override", f"log.dirs={broker.data}"])
@@ -105,7 +104,7 @@ while True:
 
 @pytest.mark.container
 def test_another_user_neither_answers_for_the_node_nor_takes_its_control_socket(make_broker, tmp_path):
-    broker = make_broker().start(until="ready")
+    broker = make_broker().start()
     broker.stop()
     corelog = lambda *argv: run([CORELOG, *argv, "--override", f"log.dirs={broker.data}"], check=False)
     impostor = Running([sys.executable, "-c", IMPOSTOR, broker.data], "the impostor")
@@ -113,7 +112,7 @@ def test_another_user_neither_answers_for_the_node_nor_takes_its_control_socket(
         impostor.wait_for_line("listening")
         for done in corelog("status"), corelog("restart"):
             assert done.code == 1 and "held by user 65534" in done.err, done
-        broker.start(until="ready")
+        broker.start()
         eventually(lambda: "runs corelog" in corelog("status").out, "the node answers")
         assert "Restarted: node 1 runs corelog" in corelog("restart").out
         assert corelog("backup", tmp_path / "backup").code == 0

@@ -30,7 +30,7 @@ def backend_not_set(monkeypatch):
 def start(make_broker, prefix):
     broker = make_broker(**ADMIN)
     broker.prefix = prefix
-    return broker.start(until="INFO ready")
+    return broker.start()
 
 
 def test_io_uring_is_used_where_it_works(make_broker):
@@ -72,7 +72,7 @@ def test_synced_records_survive_a_kill_and_are_read_from_the_disk(make_broker, p
     sent = [(f"k{n}", os.urandom(300_000 if n % 200 == 0 else 20).hex()) for n in range(1000)]
     clients.rdk_produce(broker, "t", sent)
     broker.kill()
-    broker.start(until="INFO ready")
+    broker.start()
     for path in broker.data.rglob("*.log"):
         with open(path, "rb") as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)

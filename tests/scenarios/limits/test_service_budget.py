@@ -33,9 +33,9 @@ def refusals(node, service):
 
 
 def test_the_services_that_are_on_divide_the_budget(make_broker, tmp_path):
-    node = make_broker(corelog_services_max_bytes=360 * MIB, **ADMIN).start(until="ready")
+    node = make_broker(corelog_services_max_bytes=360 * MIB, **ADMIN).start()
     assert shares(node, "memory_limit_bytes") == {"registry": 0, "mqtt": 0, "console": 360 * MIB, "tiered_storage": 0}
-    mqtt.listen(node).restart(until="ready", corelog_remote_url=f"file://{tmp_path}", **REGISTRY)
+    mqtt.listen(node).restart(corelog_remote_url=f"file://{tmp_path}", **REGISTRY)
     assert shares(node, "memory_limit_bytes") == {"registry": 80 * MIB, "mqtt": 160 * MIB, "console": 40 * MIB, "tiered_storage": 80 * MIB}
     for name in ("registry_limit", "mqtt_sessions_limit", "mqtt_retained_limit", "remote_storage_cache_capacity"):
         assert eventually(lambda: metric(node, f"corelog_{name}_bytes"), name) == 40 * MIB, name
@@ -44,7 +44,7 @@ def test_the_services_that_are_on_divide_the_budget(make_broker, tmp_path):
 def test_connections_of_services_leave_descriptors_to_the_broker(make_broker):
     node = mqtt.listen(make_broker(log_segment_bytes=MIB, **ADMIN, **REGISTRY))
     node.nofile = 1024
-    node.start(until="ready")
+    node.start()
     registry, devices_max = Registry(node), int(shares(node, "descriptors_limit")["mqtt"])
     with contextlib.ExitStack() as held:
         devices = [held.enter_context(Client(node)) for _ in range(devices_max)]
@@ -63,7 +63,7 @@ def test_connections_of_services_leave_descriptors_to_the_broker(make_broker):
 
 
 def test_parsed_schemas_are_charged_and_take_a_quarter_of_the_share_at_most(make_broker):
-    node = make_broker(corelog_services_max_bytes=48 * MIB, **ADMIN, **REGISTRY).start(until="ready")
+    node = make_broker(corelog_services_max_bytes=48 * MIB, **ADMIN, **REGISTRY).start()
     registry = Registry(node)
     schemas = [json.dumps({"title": str(n), "properties": {str(key): {} for key in range(2000)}}) for n in range(60)]
     for n, schema in enumerate(schemas):
@@ -82,7 +82,7 @@ def offline_devices(node, count):
 
 
 def test_devices_share_one_copy_of_a_large_message(make_broker):
-    node = mqtt.listen(make_broker(corelog_services_max_bytes=30 * MIB, **ADMIN)).start(until="ready")
+    node = mqtt.listen(make_broker(corelog_services_max_bytes=30 * MIB, **ADMIN)).start()
     offline_devices(node, 30)
     with Client(node) as publisher:
         publisher.publish("all", bytes(900_000))
@@ -98,7 +98,7 @@ def test_devices_share_one_copy_of_a_large_message(make_broker):
 
 @pytest.mark.parametrize("are_online", [False, True])
 def test_large_messages_wait_in_the_log_until_others_are_sent(make_broker, are_online):
-    node = mqtt.listen(make_broker(corelog_services_max_bytes=30 * MIB, **ADMIN)).start(until="ready")
+    node = mqtt.listen(make_broker(corelog_services_max_bytes=30 * MIB, **ADMIN)).start()
     offline_devices(node, 12)
     connect = lambda: [Client(node, f"d{number}", expiry=600, narrow=True) for number in range(12)]
     devices = connect() if are_online else []
@@ -120,7 +120,7 @@ def test_large_messages_wait_in_the_log_until_others_are_sent(make_broker, are_o
 
 
 def test_a_session_returns_only_while_there_is_memory_for_its_subscriptions(make_broker):
-    node = mqtt.listen(make_broker(corelog_mqtt_sessions_max_bytes=50_000, **ADMIN)).start(until="ready")
+    node = mqtt.listen(make_broker(corelog_mqtt_sessions_max_bytes=50_000, **ADMIN)).start()
     subscriptions = lambda: metric(node, "corelog_mqtt_subscriptions")
     for name in ("first", "second"):
         with Client(node, name, expiry=600) as client:
@@ -133,7 +133,7 @@ def test_a_session_returns_only_while_there_is_memory_for_its_subscriptions(make
 
 
 def test_the_registry_refuses_bodies_beyond_its_share(make_broker):
-    node = make_broker(corelog_services_max_bytes=30 * MIB, **ADMIN, **REGISTRY).start(until="ready")
+    node = make_broker(corelog_services_max_bytes=30 * MIB, **ADMIN, **REGISTRY).start()
     registry = Registry(node)
     with contextlib.ExitStack() as held:
         for _ in range(9):
@@ -146,7 +146,7 @@ def test_the_registry_refuses_bodies_beyond_its_share(make_broker):
 
 
 def test_the_console_holds_unsent_responses_within_its_share(make_broker):
-    node = make_broker(corelog_services_max_bytes=80 * MIB, **ADMIN).start(until="ready")
+    node = make_broker(corelog_services_max_bytes=80 * MIB, **ADMIN).start()
     console = Console(node)
     create_topics(node, "download")
     produce(node, "download", [os.urandom(200_000) + bytes(32 * MIB)], codec=4)
@@ -159,7 +159,7 @@ def test_the_console_holds_unsent_responses_within_its_share(make_broker):
 
 
 def test_the_console_charges_decompression_and_searches_to_its_share(make_broker):
-    node = make_broker(corelog_services_max_bytes=16 * MIB, **ADMIN).start(until="ready")
+    node = make_broker(corelog_services_max_bytes=16 * MIB, **ADMIN).start()
     console = Console(node)
     create_topics(node, "packed")
     for size in MIB, 20 * MIB:
@@ -180,7 +180,7 @@ def test_the_console_charges_decompression_and_searches_to_its_share(make_broker
     ("JSON", "{}", lambda n: b"[" + b'{"a":1},' * n + b"1]"),
 ])
 def test_the_console_does_not_decode_a_record_beyond_its_share(make_broker, kind, schema, record):
-    node = make_broker(corelog_services_max_bytes=30 * MIB, message_max_bytes=8 * MIB, **ADMIN, **REGISTRY).start(until="ready")
+    node = make_broker(corelog_services_max_bytes=30 * MIB, message_max_bytes=8 * MIB, **ADMIN, **REGISTRY).start()
     prefix = b"\0" + Registry(node).register("t-value", schema, schemaType=kind).to_bytes(4, "big")
     create_topics(node, "t")
     # The large record fits the share of about 10 MiB, but not together with its decoding.

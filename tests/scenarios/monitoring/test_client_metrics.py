@@ -13,7 +13,7 @@ CLIENT_METRICS, SET = 16, 0
 
 
 def test_the_metrics_of_librdkafka_are_exported_with_their_labels(make_broker):
-    node = make_broker(**ADMIN).start(until="ready")
+    node = make_broker(**ADMIN).start()
     subscription = [("metrics", SET, "org.apache.kafka.producer."), ("interval.ms", SET, "100")]
     assert admin.incremental_alter(node.address, (CLIENT_METRICS, "all", subscription))[0][0] == 0
     producer = Producer({"bootstrap.servers": node.address, "client.id": "pushing"})

@@ -23,14 +23,14 @@ def status(broker):
 
 
 def test_a_registry_that_cannot_load_has_failed(make_broker):
-    node = make_broker(**REGISTRY, **ADMIN).start(until="ready")
+    node = make_broker(**REGISTRY, **ADMIN).start()
     for number in range(3):
         Registry(node).register(f"s{number}", json.dumps({"type": "fixed", "name": f"marker{number}", "size": 1}))
     assert (status(node), failed(node)) == ((200, "ok"), {})
     node.stop()
     (segment,) = node.data.glob("_schemas-0/*.log")
     segment.write_bytes(segment.read_bytes().replace(b"marker1", b"damaged"))
-    node.start(until="ready")
+    node.start()
     assert "_schemas" in eventually(lambda: failed(node), "the failure", 60)["registry"]
     assert status(node) == (200, "degraded")
     assert metric(node, "corelog_service_failed", service="registry") == metric(node, "corelog_service_failed") == 1

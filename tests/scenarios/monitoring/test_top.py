@@ -20,7 +20,7 @@ GROUP = 'red\x1b[31m "group"'
 
 @pytest.fixture(scope="module")
 def node(_module_brokers):
-    node = _module_brokers(corelog_admin_token="s3cret", offsets_topic_num_partitions=1, **ADMIN).start(until="ready")
+    node = _module_brokers(corelog_admin_token="s3cret", offsets_topic_num_partitions=1, **ADMIN).start()
     create_topics(node, "orders", "busy")
     produce(node, "orders", [b"x"] * 50)
     commit([node], GROUP, orders=8)

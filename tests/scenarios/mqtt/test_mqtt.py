@@ -36,7 +36,7 @@ def node(_module_brokers, ca):
                            corelog_mqtt_topic_regex_list="alarms:.*/alarm", corelog_mqtt_subscriber_queue_max_bytes=16384,
                            corelog_mqtt_receive_maximum=10, corelog_mqtt_websocket_origins="https://app.example",
                            **ca.issue("broker").key_store(), **ADMIN, **REGISTRY)
-    create_topics(mqtt.listen(node, "mqtt", "mqtts", "ws", "wss").start(until="ready"), "small", max_message_bytes=1000)
+    create_topics(mqtt.listen(node, "mqtt", "mqtts", "ws", "wss").start(), "small", max_message_bytes=1000)
     create_topics(node, "typed", confluent_value_schema_validation="true")
     return node
 
@@ -123,7 +123,7 @@ def test_overlapping_filters_share_a_message_and_no_local_leaves_out_ones_own(no
 
 
 def test_a_subscription_gets_what_is_published_between_its_subscribe_and_its_suback(make_broker):
-    node = mqtt.listen(make_broker(corelog_mqtt_topic_rules="late/# -> late.topic, sensors/# -> sensors")).start(until="ready")
+    node = mqtt.listen(make_broker(corelog_mqtt_topic_rules="late/# -> late.topic, sensors/# -> sensors")).start()
     # While this topic exists, the first filter's cannot be created.
     create_topics(node, "late_topic")
     with Client(node) as client, Client(node) as publisher:
@@ -423,7 +423,7 @@ def test_the_console_and_the_metrics_show_clients_and_subscriptions(node, page):
 
 def test_memory_for_sessions_and_retained_messages_and_the_time_to_connect_are_bounded(make_broker):
     node = make_broker(corelog_mqtt_sessions_max_bytes=8000, corelog_mqtt_retained_max_bytes=2000, **ADMIN)
-    mqtt.listen(node).start(until="ready")
+    mqtt.listen(node).start()
     with Client(node) as client:
         client.publish("a", bytes(1000), retain=True)
         eventually(lambda: metric(node, "corelog_mqtt_retained_messages") == 1, "the retained message")
@@ -433,13 +433,13 @@ def test_memory_for_sessions_and_retained_messages_and_the_time_to_connect_are_b
         assert (codes[0], codes[-1], refusal(node, "c0", expiry=600)) == (0, 0x97, 0)
         assert [refusal(node, "c1", expiry=600, will=("a", bytes(size), 300)) for size in (4000, 1)] == [0x97, 0]
         assert refusal(node, "clean") == 0
-    node.restart(until="ready", corelog_mqtt_connect_timeout_ms=100)
+    node.restart(corelog_mqtt_connect_timeout_ms=100)
     with socket.create_connection(("127.0.0.1", node.mqtt["mqtt"]), 60) as silent:
         assert silent.recv(1) == b""
 
 
 def test_a_session_has_few_messages_in_flight_while_the_memory_for_sessions_is_used_up(make_broker):
-    node = mqtt.listen(make_broker(corelog_mqtt_sessions_max_bytes=4000, **ADMIN)).start(until="ready")
+    node = mqtt.listen(make_broker(corelog_mqtt_sessions_max_bytes=4000, **ADMIN)).start()
     with Client(node) as publisher:
         for name in ("first", "second"):
             with Client(node, name, expiry=600) as client:
@@ -456,7 +456,7 @@ def test_a_session_has_few_messages_in_flight_while_the_memory_for_sessions_is_u
 
 
 def test_a_crash_and_a_restart_keep_sessions_retained_messages_wills_and_exactly_once(make_broker):
-    node = mqtt.listen(make_broker(num_partitions=3, **ADMIN)).start(until="ready")
+    node = mqtt.listen(make_broker(num_partitions=3, **ADMIN)).start()
     watcher, device = Client(node, "watcher", expiry=600), Client(node, "device", expiry=600)
     watcher.subscribe("will", options=2)
     device.publish("state", b"on", retain=True)
@@ -472,7 +472,7 @@ def test_a_crash_and_a_restart_keep_sessions_retained_messages_wills_and_exactly
     device.send(device.publish_packet("once", b"first", qos=2, packet_id=9))
     device.expect(PUBREC)
     node.kill()
-    node.start(until="ready")
+    node.start()
     with Client(node, "device", expiry=600) as device, Client(node, "watcher", expiry=600) as watcher:
         device.publish("once", b"first", qos=2, packet_id=9, dup=True)
         device.publish("once", b"second", qos=2, packet_id=9)
@@ -480,7 +480,7 @@ def test_a_crash_and_a_restart_keep_sessions_retained_messages_wills_and_exactly
         with Client(node, "member", expiry=600) as member:
             assert sorted(receive_exactly_once(member, len(jobs))) == jobs
         watcher.ping()
-        node.restart(until="ready")
+        node.restart()
         assert watcher.closed() == 0x8B
     assert [value for n in range(3) for key, value in fetch(node, "mqtt", n) if key == b"once"] == [b"first", b"second"]
     with Client(node, "watcher", expiry=600) as watcher:
@@ -495,5 +495,5 @@ def test_a_taken_port_stops_the_node_and_without_the_key_nothing_runs(make_broke
     other = make_broker(corelog_mqtt_listener="127.0.0.1:{}".format(node.mqtt["mqtt"]))
     done = run(other.command(), check=False)
     assert done.code == 1 and "corelog.mqtt.listener" in done.out + done.err
-    off = make_broker(**ADMIN).start(until="ready")
+    off = make_broker(**ADMIN).start()
     assert "\ncorelog_mqtt" not in get(off, "/metrics")[1] and not list(off.data.glob("*mqtt*"))

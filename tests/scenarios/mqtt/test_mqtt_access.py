@@ -31,7 +31,7 @@ def node(_module_brokers, ca):
                            corelog_mqtt_filters_exempt_users="User:carol", corelog_mqtt_ssl_client_auth="required",
                            ssl_principal_mapping_rules="RULE:^CN=(.*)$/$1/", **ca.issue("broker").key_store(), **ca.trust_store(), **AUTHORIZER, **ADMIN)
     add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS, "SCRAM-SHA-512": {}, "OAUTHBEARER": {"unsecuredLoginStringClaim_sub": "x"}})
-    mqtt.listen(node, "mqtt", "mqtts").start(until="ready")
+    mqtt.listen(node, "mqtt", "mqtts").start()
     for user in ("alice", "carol", "dave", "meter"):
         for operation in (READ, WRITE):
             allow(node, user, operation, TOPIC, "mqtt")
@@ -107,7 +107,7 @@ def test_one_user_cannot_take_all_retained_messages_incomplete_packets_or_log_li
     node = make_broker(corelog_mqtt_retained_max_bytes=20_000, corelog_services_max_bytes=30 << 20, corelog_shards=1,
                        corelog_mqtt_connect_timeout_ms=3000)
     add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS})
-    mqtt.listen(node).start(until="ready")
+    mqtt.listen(node).start()
     with Client(node, user="alice") as alice, Client(node, user="bob") as bob:
         assert [alice.publish(f"a/{n}", retain=True) for n in range(100)][-1] == 0x97 and bob.publish("b", retain=True) == 0
         assert {client.publish(f"$SYS/{n}") for n, client in enumerate([alice] * 50 + [bob])} == {DENIED}
@@ -157,7 +157,7 @@ def test_request_percentage_throttles_a_client_that_only_pings(node):
 def test_one_user_cannot_take_all_memory_for_sessions(make_broker):
     node = make_broker(corelog_mqtt_sessions_max_bytes=16000, corelog_mqtt_sessions_max_percent_per_user=25)
     add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS})
-    mqtt.listen(node).start(until="ready")
+    mqtt.listen(node).start()
     codes = [refusal(node, f"c{n}", user="alice", expiry=600) for n in range(12)]
     assert (codes[0], codes[-1], refusal(node, user="bob", expiry=600)) == (0, 0x97, 0)
     with Client(node, "c0", user="alice", expiry=600) as alice, Client(node, user="bob") as bob:
@@ -167,4 +167,4 @@ def test_one_user_cannot_take_all_memory_for_sessions(make_broker):
 def test_an_authorizer_alone_closes_the_listener_and_says_so(make_broker):
     node = mqtt.listen(make_broker(allow_everyone_if_no_acl_found="true", **AUTHORIZER)).start(until="no MQTT client can log in")
     assert [refusal(node), refusal(node, user="alice")] == [DENIED, DENIED]
-    assert refusal(node.restart(until="ready", corelog_mqtt_allow_anonymous="true")) == 0
+    assert refusal(node.restart(corelog_mqtt_allow_anonymous="true")) == 0

@@ -23,7 +23,7 @@ MIB = 1 << 20
 def node(_module_brokers):
     node = _module_brokers(corelog_shards=3, corelog_mqtt_topic_rules="spBv1.0/# -> sparkplug", corelog_console_allow_changes="true",
                            corelog_mqtt_subscriber_queue_max_bytes=16384, transaction_state_log_num_partitions=1, **ADMIN)
-    return mqtt.listen(node).start(until="ready")
+    return mqtt.listen(node).start()
 
 
 def go_offline(node, name, *filters):
@@ -52,7 +52,7 @@ def test_devices_that_return_do_not_each_read_everyones_records(node, crashes):
     if crashes:
         node.kill()
     # With so little memory, the cache cannot hide a second reading.
-    before = read_bytes(node.start(until="ready", corelog_services_max_bytes=64 * MIB) if crashes else node)
+    before = read_bytes(node.start(corelog_services_max_bytes=64 * MIB) if crashes else node)
     for name in names:
         with Client(node, name, expiry=600) as device:
             assert device.receive().payload == name.encode()
@@ -60,12 +60,12 @@ def test_devices_that_return_do_not_each_read_everyones_records(node, crashes):
 
 
 def test_a_backlog_keeps_its_messages_and_their_order_while_rules_and_partitions_change(make_broker):
-    node, topics = mqtt.listen(make_broker()).start(until="ready"), [f"cmd/{n}" for n in range(12)]
+    node, topics = mqtt.listen(make_broker()).start(), [f"cmd/{n}" for n in range(12)]
     create_topics(node, "commands")
     produce(node, "commands", [b"before the rule"], b"cmd/0")
     go_offline(node, "device", "cmd/+")
     grow = lambda count: ask(node, 37, 2, Topics=[{"Name": "mqtt", "Count": count, "Assignments": None}], TimeoutMs=30000)
-    set_rules = lambda rules: node.restart(until="ready", corelog_mqtt_topic_rules=rules)
+    set_rules = lambda rules: node.restart(corelog_mqtt_topic_rules=rules)
     for step, (change, argument) in enumerate([(grow, 2), (grow, 5), (set_rules, "cmd/# -> commands"), (set_rules, "")]):
         change(argument)
         with Client(node) as backend:
@@ -92,7 +92,7 @@ def test_an_open_transaction_holds_back_only_its_own_records(node):
         assert live.payloads(300) == numbers(300)
     # A session stops in the middle of the transaction, and a new process has to find its beginning.
     for expected in ([b"plain", b"quick", *numbers(100)], numbers(100, 300)):
-        with Client(node.restart(until="ready"), "late", expiry=600, properties={mqtt.RECEIVE_MAXIMUM: 5}) as late:
+        with Client(node.restart(), "late", expiry=600, properties={mqtt.RECEIVE_MAXIMUM: 5}) as late:
             assert late.payloads(len(expected)) == expected
             late.disconnect()
 
@@ -112,7 +112,7 @@ def test_the_last_record_of_competing_publishers_is_the_retained_message(node):
 
 
 def test_a_kafka_producer_sets_retained_messages_within_the_filters_also_across_a_crash(make_broker):
-    node = mqtt.listen(make_broker(corelog_mqtt_retained_kafka_filters="config/#", **ADMIN)).start(until="ready")
+    node = mqtt.listen(make_broker(corelog_mqtt_retained_kafka_filters="config/#", **ADMIN)).start()
     is_stored = lambda: any(b"config/#" in file.read_bytes() for file in node.data.glob("__mqtt_sessions-0/*.log"))
     eventually(is_stored, "the broker's subscription")
     retain = lambda key, *values: produce(node, "mqtt", values, key, [("mqtt.retain", b"true")])
@@ -123,7 +123,7 @@ def test_a_kafka_producer_sets_retained_messages_within_the_filters_also_across_
     with Client(node) as client:
         client.publish("config/b", b"later", retain=True)
     node.kill()
-    node.start(until="ready")
+    node.start()
     retain(b"config/c", b"1")
     expected = {b"config/a": b"2", b"config/b": b"later", b"config/c": b"1"}
     eventually(lambda: dict(fetch(node, "__mqtt_retained")) == expected, "the copies")
@@ -132,7 +132,7 @@ def test_a_kafka_producer_sets_retained_messages_within_the_filters_also_across_
 
 
 def test_hung_subscribers_give_their_memory_back_and_lose_nothing(make_broker):
-    node = mqtt.listen(make_broker(corelog_services_max_bytes=30 * MIB, corelog_shards=1, **ADMIN)).start(until="ready")
+    node = mqtt.listen(make_broker(corelog_services_max_bytes=30 * MIB, corelog_shards=1, **ADMIN)).start()
     hung, sent = [Client(node, properties={mqtt.RECEIVE_MAXIMUM: 1}) for _ in range(10)], [b"%04d" % n * 500 for n in range(200)]
     with Client(node) as healthy:
         for client in hung:
@@ -148,7 +148,7 @@ def test_hung_subscribers_give_their_memory_back_and_lose_nothing(make_broker):
 
 @pytest.mark.parametrize("prefix", ["", "$share/g/"])
 def test_hung_devices_are_closed_when_others_wait_for_the_memory_of_their_large_messages(make_broker, prefix):
-    node = mqtt.listen(make_broker(corelog_services_max_bytes=30 * MIB, corelog_mqtt_connect_timeout_ms=1000)).start(until="ready")
+    node = mqtt.listen(make_broker(corelog_services_max_bytes=30 * MIB, corelog_mqtt_connect_timeout_ms=1000)).start()
     hung = [Client(node, narrow=not prefix) for _ in range(3)]
     with Client(node) as healthy:
         for n, client in enumerate([*hung, healthy]):
@@ -169,7 +169,7 @@ def test_a_hub_has_thousands_of_subscriptions_and_qos_2_does_not_store_them_agai
         hub.expect(PUBREC)
         assert size() - before < 30_000
         node.kill()
-    with Client(node.start(until="ready"), "hub", expiry=600) as hub:
+    with Client(node.start(), "hub", expiry=600) as hub:
         hub.subscribe("hub")
         hub.publish("hub", b"10", qos=2, packet_id=99, dup=True)
         hub.publish("home/sensor2999/state", b"on")
@@ -237,7 +237,7 @@ def test_a_message_with_no_lifetime_reaches_a_subscriber_that_waits_for_it(node)
 def test_only_a_listed_proxy_names_its_clients_address(make_broker, node, tmp_path):
     ca, header = authority(tmp_path), b"PROXY TCP4 192.0.2.1 192.0.2.2 7 1883\r\n"
     proxied = make_broker(corelog_mqtt_proxy_addresses="127.0.0.0/8", **ca.issue("broker").key_store(), **ADMIN)
-    mqtt.listen(proxied, "mqtt", "mqtts").start(until="ready")
+    mqtt.listen(proxied, "mqtt", "mqtts").start()
     with Client(proxied, "a", prefix=header), socket.create_connection(("127.0.0.1", proxied.mqtt["mqtts"]), 60) as plain:
         plain.sendall(b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c" + bytes([192, 0, 2, 3, 192, 0, 2, 2, 0, 8, 0, 9]), socket.MSG_MORE)
         with ssl.create_default_context(cafile=ca.certificate).wrap_socket(plain, server_hostname="127.0.0.1") as secure:

@@ -3,6 +3,7 @@
 import hashlib
 import itertools
 import json
+import re
 import socket
 import struct
 import uuid
@@ -24,7 +25,7 @@ INVALID_RECORD, SET, DELETE = 87, 0, 1
 
 @pytest.fixture(scope="module")
 def broker(_module_brokers):
-    return _module_brokers(corelog_shards=5, **REGISTRY, **ADMIN).start(until="ready")
+    return _module_brokers(corelog_shards=5, **REGISTRY, **ADMIN).start()
 
 
 @pytest.fixture(scope="module")
@@ -160,29 +161,29 @@ def test_bad_and_oversized_requests_are_refused_with_their_cause(registry):
 
 
 def test_a_full_registry_refuses_until_something_is_deleted_in_several_batches(make_broker):
-    broker = make_broker(corelog_registry_max_bytes=8000, message_max_bytes=600, **REGISTRY).start(until="ready")
+    broker = make_broker(corelog_registry_max_bytes=8000, message_max_bytes=600, **REGISTRY).start()
     registry = Registry(broker)
     answers = [registry.request("POST /subjects/s/versions", {"schema": record(f"f{n}")}) for n in range(30)]
     count = [status for status, _ in answers].index(422)
     assert count > 10 and "corelog.registry.max.bytes" in answers[-1][1]["message"]
     assert registry("DELETE /subjects/s") == registry("DELETE /subjects/s?permanent=true") == list(range(1, count + 1))
-    assert Registry(broker.restart(until="ready")).register("s", '"int"') == count + 1
+    assert Registry(broker.restart()).register("s", '"int"') == count + 1
 
 
 def test_retention_is_kept_from_the_topic(broker, registry, make_broker):
     registry.register("kept", '"int"')
     for change in ("cleanup.policy", SET, "compact,delete"), ("cleanup.policy", DELETE, None):
         assert "must keep cleanup.policy=compact" in admin.incremental_alter(broker.address, (2, TOPIC, [change]))[0][1]
-    other = make_broker().start(until="ready")
+    other = make_broker().start()
     create_topics(other, TOPIC)
-    registry = Registry(other.restart(until="ready", **REGISTRY))
+    registry = Registry(other.restart(**REGISTRY))
     assert "cleanup.policy=compact" in registry.error("POST /subjects/s/versions", schema='"int"')["message"]
     admin.incremental_alter(other.address, (2, TOPIC, [("cleanup.policy", SET, "compact")]))
     assert registry.register("s", '"int"') == 1
 
 
 def test_a_deleted_id_is_not_given_again_after_compaction_and_a_restart_in_place(make_broker):
-    broker = make_broker(corelog_registry_listener=f"127.0.0.1:{free_port()}", log_cleaner_backoff_ms=50).start(until="ready")
+    broker = make_broker(corelog_registry_listener=f"127.0.0.1:{free_port()}", log_cleaner_backoff_ms=50).start()
     registry, changes = Registry(broker), itertools.count()
     assert [registry.register("kept", '"int"'), registry.register("removed", '"long"')] == [1, 2]
     eager = [("segment.ms", SET, "1"), ("delete.retention.ms", SET, "0"), ("min.cleanable.dirty.ratio", SET, "0")]
@@ -196,6 +197,14 @@ def test_a_deleted_id_is_not_given_again_after_compaction_and_a_restart_in_place
     eventually(is_compacted, "the compaction", 90)
     run([CORELOG, "restart", "--override", f"log.dirs={broker.data}"])
     assert Registry(broker).register("next", '"float"') == 3 and registry("GET /subjects") == ["kept", "next"]
+
+
+def test_the_log_names_the_port_that_the_node_chose(make_broker):
+    broker = make_broker(**REGISTRY)
+    broker.with_http_ports = lambda properties: properties
+    broker.start()
+    logged = eventually(lambda: re.search(r"schema registry on http://127.0.0.1:(\d+)", broker.read_log()), "the line")
+    assert Registry(port=int(logged[1]))("GET /subjects") == []
 
 
 def test_a_port_that_is_taken_stops_the_start(make_broker):

@@ -19,7 +19,7 @@ TOPIC, READ, WRITE = 2, 3, 4
 def secured(_module_brokers):
     broker = _module_brokers(super_users="User:ANONYMOUS;User:carol", connection_failed_authentication_delay_ms=0, **AUTHORIZER, **REGISTRY)
     add_listener(broker, "CLIENTS", {"PLAIN": PLAIN_USERS, "SCRAM-SHA-512": {}, "OAUTHBEARER": {"unsecuredLoginStringClaim_sub": "x"}})
-    return broker.start(until="ready")
+    return broker.start()
 
 
 def test_passwords_and_tokens_log_in_until_they_are_changed(secured):
@@ -98,17 +98,17 @@ def test_a_secured_node_without_passwords_is_closed_until_it_is_opened(make_brok
         ca = authority(tmp_path)
         keys = ca.issue("broker").key_store() | ca.trust_store() | {"ssl.client.auth": "required"}
         add_listener(broker, "CLIENTS", {"PLAIN": PLAIN_USERS} if control == "SASL_SSL" else {}, keys, control)
-    broker.start(until="ready")
+    broker.start()
     assert {Registry(broker, headers).code("GET /subjects") for headers in ({}, basic("alice"))} == {40101}
     assert "nobody can log in" in broker.read_log()
-    registry = Registry(broker.restart(until="ready", corelog_registry_allow_anonymous="true"))
+    registry = Registry(broker.restart(corelog_registry_allow_anonymous="true"))
     assert registry.request("POST /subjects/s/versions", {"schema": '"int"'})[0] == (403 if control == "authorizer" else 200)
 
 
 def test_a_client_certificate_names_the_user(make_broker, tmp_path):
     ca = authority(tmp_path)
     keys = ca.issue("broker").key_store() | ca.trust_store() | AUTHORIZER | REGISTRY
-    broker = make_broker(corelog_registry_ssl_client_auth="requested", super_users="User:CN=alice", **keys).start(until="ready")
+    broker = make_broker(corelog_registry_ssl_client_auth="requested", super_users="User:CN=alice", **keys).start()
     registry = Registry(broker, tls=ssl.create_default_context(cafile=ca.certificate))
     assert registry.code("GET /subjects") == 40101
     registry.tls.load_cert_chain(ca.issue("alice", "/CN=alice").pem)

@@ -27,7 +27,7 @@ PROTO = """syntax = "proto3"; package shop; import "google/protobuf/timestamp.pr
 
 @pytest.fixture(scope="module")
 def broker(_module_brokers):
-    return _module_brokers(group_initial_rebalance_delay_ms=0, offsets_topic_num_partitions=1, **REGISTRY).start(until="ready")
+    return _module_brokers(group_initial_rebalance_delay_ms=0, offsets_topic_num_partitions=1, **REGISTRY).start()
 
 
 def order_class():

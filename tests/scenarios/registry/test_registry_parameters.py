@@ -14,7 +14,7 @@ RULE = {"name": "mask", "kind": "TRANSFORM", "mode": "WRITE", "type": "CEL_FIELD
 
 @pytest.fixture(scope="module")
 def broker(_module_brokers):
-    return _module_brokers(corelog_registry_hosts="ui.example", **REGISTRY).start(until="ready")
+    return _module_brokers(corelog_registry_hosts="ui.example", **REGISTRY).start()
 
 
 @pytest.fixture(scope="module")
@@ -136,7 +136,7 @@ def test_an_import_keeps_text_and_guid(broker, registry, make_broker, tmp_path):
     guid, file = str(uuid.UUID(int=7)), str(tmp_path / "export.json")
     inherit(broker, ":.moved:a", 1, schemaType="PROTOBUF", schema='syntax = "proto3";\n\nmessage A {\n  reserved 4, 6, 8;\n}\n')
     inherit(broker, ":.moved:b", 2, schema='{"type": "int"}', guid=guid)
-    target = Registry(make_broker(**REGISTRY).start(until="ready"))
+    target = Registry(make_broker(**REGISTRY).start())
     assert schemas(registry, "export", "--prefix", ":.moved:", "--file", file).code == schemas(target, "import", "--file", file).code == 0
     assert target("GET /schemas") == registry("GET /schemas?subjectPrefix=:.moved:") and target(f"GET /schemas/guids/{guid}")
     target("PUT /mode/other", mode="IMPORT")

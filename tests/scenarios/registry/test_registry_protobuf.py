@@ -18,12 +18,12 @@ from google.api import http_pb2
 from google.protobuf import json_format
 
 from harness.console import create_topics
+from harness.paths import SEED
 from harness.protobuf import comparable, compile_file, message_types, random_message
 from harness.registry import REGISTRY, Registry, fetch, send
 from harness.tools import ours
 
 pytestmark = pytest.mark.corelog
-SEED = int(os.environ.get("SEED", "1"))
 ROOT = Path(os.environ.get("PROTO_ROOT") or Path(http_pb2.__file__).parents[2])
 FILES = sorted(str(path.relative_to(ROOT)) for path in ROOT.glob("**/*.proto" if "PROTO_ROOT" in os.environ else "google/**/*.proto"))
 SCALARS = "double float int32 int64 uint32 uint64 sint32 sint64 fixed32 fixed64 sfixed32 sfixed64 bool string bytes".split()
@@ -46,7 +46,7 @@ OWN = {
 
 @pytest.fixture(scope="module")
 def broker(_module_brokers):
-    return _module_brokers(**REGISTRY).start(until="ready")
+    return _module_brokers(**REGISTRY).start()
 
 
 def register_text(registry, root, file, subject, versions):

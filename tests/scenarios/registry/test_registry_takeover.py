@@ -28,11 +28,11 @@ SCHEMAS = [
 
 def holding(make_broker, records, **properties):
     """A broker with a registry, whose topic had these records before."""
-    broker = make_broker(offsets_topic_num_partitions=1, group_initial_rebalance_delay_ms=0, **ADMIN).start(until="ready")
+    broker = make_broker(offsets_topic_num_partitions=1, group_initial_rebalance_delay_ms=0, **ADMIN).start()
     create_topics(broker, TOPIC, cleanup_policy="compact")
     for start in range(0, len(records), 1000):
         assert send(broker, TOPIC, records[start : start + 1000])["ErrorCode"] == 0
-    return broker.restart(until="ready", **REGISTRY, **properties)
+    return broker.restart(**REGISTRY, **properties)
 
 
 def fill(registry):
@@ -119,7 +119,7 @@ def test_many_versions_take_at_most_three_times_their_text(make_broker):
     estimate, text, resident = metric(broker, "corelog_registry_used_bytes"), sum(map(len, texts)), broker.resident_mib()
     assert estimate <= 3 * text
     if LONG:
-        grown = (resident - broker.restart(until="ready", corelog_registry_listener="").resident_mib()) * (1 << 20)
+        grown = (resident - broker.restart(corelog_registry_listener="").resident_mib()) * (1 << 20)
         print(f"text {text}, estimate {estimate:.0f}, resident {grown:.0f}")
         assert grown <= 3 * text
 

@@ -16,6 +16,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from harness.avro_pairs import Generator, java_verdicts
 from harness.certificates import authority
 from harness.console import create_topics
+from harness.paths import SEED
 from harness.registry import REGISTRY, Registry, fetch, record, send
 from harness.sasl import PLAIN_USERS, add_listener
 from harness.tools import ours
@@ -26,7 +27,7 @@ REQUIRED = {"name": "b", "type": "string"}
 
 @pytest.fixture(scope="module")
 def broker(_module_brokers):
-    return _module_brokers(**REGISTRY).start(until="ready")
+    return _module_brokers(**REGISTRY).start()
 
 
 @pytest.fixture
@@ -58,10 +59,8 @@ def first(count):
 
 
 def test_avro_verdicts_and_texts_are_those_of_the_java_library(broker):
-    # The seed is fixed: about one pair in 40,000 has a default that Java refuses only because its type is defined later.
-    seed = int(os.environ.get("SEED", 1))
-    print(f"SEED={seed}")
-    registry, generator = Registry(broker), Generator(random.Random(seed))
+    # Another seed can fail: about one pair in 40,000 has a default that Java refuses only because its type is defined later.
+    registry, generator = Registry(broker), Generator(random.Random(SEED))
     pairs = [generator.pair() for _ in range(int(os.environ.get("AVRO_PAIRS", 300)))]
     verdicts = java_verdicts(pairs)
     for number, ((reader, writer), (expected, _, writer_text)) in enumerate(zip(pairs, verdicts, strict=True)):
@@ -104,7 +103,7 @@ def test_register_list_show_and_check(broker, file):
 
 
 def test_an_export_is_imported_with_its_ids_deletions_and_settings(make_broker, tmp_path):
-    source, target = (Registry(make_broker(**REGISTRY).start(until="ready")) for _ in range(2))
+    source, target = (Registry(make_broker(**REGISTRY).start()) for _ in range(2))
     source.register("gone", '"int"')
     source("DELETE /subjects/gone")
     source("DELETE /subjects/gone?permanent=true")
@@ -139,7 +138,7 @@ def test_credentials_and_tls_come_from_confluents_properties(make_broker, tmp_pa
     ca = authority(tmp_path)
     broker = make_broker(corelog_registry_ssl_enable="true", connection_failed_authentication_delay_ms=0, **ca.issue("broker").key_store(), **REGISTRY)
     add_listener(broker, "CLIENTS", {"PLAIN": PLAIN_USERS})
-    address = f"127.0.0.1:{Registry(broker.start(until='ready')).port}"
+    address = f"127.0.0.1:{Registry(broker.start()).port}"
     trust = "".join(f"schema.registry.{key}={value}\n" for key, value in ca.trust_store().items())
     config = lambda more="": ("--command-config", file("client.properties", trust + more))
     schemas(f"https://{address}", "list", *config("basic.auth.credentials.source=USER_INFO\nbasic.auth.user.info=alice:alice-secret"))

@@ -31,13 +31,13 @@ def described(broker):
 
 
 def test_the_token_or_the_password_lets_in_and_nothing_else(make_broker):
-    broker = make_broker(corelog_admin_token="s3cret", corelog_admin_password="s3cret:ü", corelog_audit_enable="true", **ADMIN).start(until="ready")
+    broker = make_broker(corelog_admin_token="s3cret", corelog_admin_password="s3cret:ü", corelog_audit_enable="true", **ADMIN).start()
     for right in "Bearer s3cret", "bearer  s3cret", basic("admin:s3cret:ü"):
         assert get(broker, "/metrics", right)[0] == 200, right
     wrong = [None, "Bearer", "s3cret", "Bearer s3cre", "Bearer S3CRET", "Basic s3cret", basic("other:s3cret:ü"), basic("admin:")]
     assert {get(broker, "/metrics", it) for it in wrong} | {get(broker, "/health")} == {(401, "401 Unauthorized\n")}
     assert "corelog.admin.token" in described(broker) and "s3cret" not in described(broker)
-    broker.restart(until="ready", corelog_admin_health_public="true")
+    broker.restart(corelog_admin_health_public="true")
     assert len(audit_lines(audit_file(broker), event="login_failed", listener="corelog.admin")) == len(wrong) + 1
     assert [get(broker, path)[0] for path in ("/health", "/metrics")] == [200, 401]
     assert "s3cre" not in broker.read_log() + audit_file(broker).read_text()
@@ -46,7 +46,7 @@ def test_the_token_or_the_password_lets_in_and_nothing_else(make_broker):
 def test_tls_with_the_brokers_key_store_follows_its_renewal(make_broker, tmp_path):
     ca = authority(tmp_path)
     old, new = ca.issue("old", "/CN=broker"), ca.issue("new", "/CN=broker")
-    broker = make_broker(corelog_admin_ssl_enable="true", corelog_ssl_reload_interval_ms=50, **old.key_store(), **ADMIN).start(until="ready")
+    broker = make_broker(corelog_admin_ssl_enable="true", corelog_ssl_reload_interval_ms=50, **old.key_store(), **ADMIN).start()
     status, text = get(broker, "/metrics", tls=ssl.create_default_context(cafile=ca.certificate))
     assert status == 200 and 'listener="corelog.admin"' in text
     with pytest.raises(REFUSED):
@@ -58,7 +58,7 @@ def test_tls_with_the_brokers_key_store_follows_its_renewal(make_broker, tmp_pat
 def test_stores_of_its_own_and_client_certificates(make_broker, tmp_path):
     ca = authority(tmp_path)
     store = {"ssl.keystore.type": "PKCS12", "ssl.keystore.location": ca.issue("admin").pkcs12(), "ssl.keystore.password": PASSWORD}
-    broker = make_broker(**own(store | ca.trust_store() | {"ssl.client.auth": "required"}), **ADMIN).start(until="ready")
+    broker = make_broker(**own(store | ca.trust_store() | {"ssl.client.auth": "required"}), **ADMIN).start()
     tls = ssl.create_default_context(cafile=ca.certificate)
     with pytest.raises(REFUSED):
         get(broker, "/health", tls=tls)
@@ -69,14 +69,14 @@ def test_stores_of_its_own_and_client_certificates(make_broker, tmp_path):
 
 @pytest.mark.parametrize("host, warns", [("127.0.0.1", False), ("0.0.0.0", True)])
 def test_an_open_listener_serves_and_warns_off_the_loopback_address(make_broker, host, warns):
-    broker = make_broker(corelog_admin_listener=f"{host}:0").start(until="ready")
+    broker = make_broker(corelog_admin_listener=f"{host}:0").start()
     assert get(broker, "/metrics")[0] == 200
     assert ("from other machines without authentication" in broker.read_log()) == warns
 
 
 @pytest.mark.parametrize("host, hosts, foreign", [("127.0.0.1", "", 403), ("127.0.0.1", "*", 200), ("0.0.0.0", "", 200), ("0.0.0.0", "known.example", 403)])
 def test_a_rebound_name_reads_nothing_and_scrapes_by_name_work(make_broker, host, hosts, foreign):
-    broker = make_broker(corelog_admin_listener=f"{host}:0", corelog_admin_hosts=hosts).start(until="ready")
+    broker = make_broker(corelog_admin_listener=f"{host}:0", corelog_admin_hosts=hosts).start()
 
     def status(target, name):
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", admin_port(broker), timeout=30)) as connection:

@@ -118,7 +118,7 @@ def test_failed_logins_and_tokens(make_broker):
     broker, address = make_broker(sasl_enabled_mechanisms="PLAIN", delegation_token_secret_key=SECRET), f"127.0.0.1:{free_port()}"
     module = f'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="{SECRET}";'
     broker.properties["listener.name.sasl_plaintext.plain.sasl.jaas.config"] = module
-    broker.start(until="ready", listeners=f"PLAINTEXT://{broker.address},SASL_PLAINTEXT://{address}")
+    broker.start(listeners=f"PLAINTEXT://{broker.address},SASL_PLAINTEXT://{address}")
     with Connection(address) as wrong, Connection(address) as alice:
         for connection, password in (wrong, SECRET + "?"), (alice, SECRET):
             connection.ask(KEYS["SaslHandshake"], 1, Mechanism="PLAIN")

@@ -125,7 +125,10 @@ def test_keys_outlive_an_outage_of_the_provider_and_are_revoked_in_the_backgroun
         address, token = add_listener(broker, "OAUTH", {"OAUTHBEARER": {}}, jwt.validator_keys(provider.url)), keys["RSA"].token()
         broker.start()
         provider.body = None
-        eventually(lambda: "status: 503" in broker.tail())
+        before = provider.requests
+        # The first of these may still get the keys, and the third shows that the broker has handled a refusal.
+        eventually(lambda: provider.requests >= before + 3)
+        assert "status: 503" in broker.read_log()
         assert login(address, token) == "alice"
         provider.body = jwt.jwks()
         eventually(lambda: login(address, token) == INVALID)

@@ -271,7 +271,7 @@ def test_changed_files_are_reloaded_and_expiry_is_reported(make_broker, ca, tmp_
         os.replace(tmp_path / "next", file)
         until_logs(logged, broker.log, position, broker.process, within=30)
 
-    until_logs("ready", broker.log, 0, broker.process, within=30)
+    broker.wait_until_ready(30)
     replace(first.pem, second.pem.read_text().replace("\n", "\r\n").encode("utf-8-sig"), "loaded the certificate")
     replace(first.pem, second.pem.read_bytes()[:-100], "the previous certificates stay in use")
     with connect(broker, "outer", ca) as connection:

@@ -3,14 +3,12 @@ Only corelog: Apache Kafka takes the log dir offline and halts."""
 
 import json
 import os
-import re
 import time
-import urllib.error
-import urllib.request
 
 import pytest
 from harness.cluster import CORELOG
 from harness.loopfs import KINDS, LoopFs
+from harness.observe import get
 from harness.paths import SCRATCH
 from harness.process import Late, until_logs
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
@@ -89,12 +87,7 @@ def read_all(broker, topic):
 
 def health(broker):
     """What /health answers: the HTTP status, the word, the directories that are full."""
-    url = re.search(r"health on (http://\S+)", broker.read_log())[1]
-    try:
-        with urllib.request.urlopen(url, timeout=10) as answer:
-            status, text = answer.status, answer.read()
-    except urllib.error.HTTPError as error:
-        status, text = error.code, error.read()
+    status, text = get(broker, "/health")
     report = json.loads(text)
     return status, report["status"], report["full_log_dirs"]
 
@@ -227,7 +220,7 @@ def test_a_standalone_node_waits_for_space_to_open_its_metadata_log_and_to_regis
     os.truncate(filler.path, filler.path.stat().st_size - 8192)
     until_logs("KAFKA_STORAGE_ERROR", broker.log, logged, broker.process, within=60)
     filler.remove()
-    until_logs("ready\n", broker.log, logged, broker.process, within=60)
+    broker.wait_until_ready(60)
     writer = Writer(broker, "t")
     writer.until_taken()
     assert read_all(broker, "t") == writer.acknowledged

@@ -7,6 +7,7 @@ import time
 
 import pytest
 from harness.loopfs import KINDS, FailingFs, FaultyFs
+from harness.observe import ADMIN, metric
 from harness.paths import SCRATCH
 from harness.wire import Connection
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
@@ -25,6 +26,7 @@ FAULTS = ("space", "write", "write once", "sync")
 CASES = [(kind, fault) for kind in KINDS for fault in FAULTS]
 if ROUNDS == 1:
     CASES = [("ext4", "space"), ("ext4", "write once"), ("xfs", "sync")]
+OFFLINE_DIRS = "kafka_log_logmanager_offlinelogdirectorycount"
 VALUE = os.urandom(10_000)
 
 
@@ -79,7 +81,7 @@ def until_fenced(broker, writer, partitions):
     """Writes to partitions in turn until the dir goes offline. What is refused before that found no space: a device may
     say so, and that is no failure yet."""
     deadline = time.monotonic() + 60
-    while "log dir failed" not in broker.read_log():
+    while not metric(broker, OFFLINE_DIRS):
         assert time.monotonic() < deadline, "the device fails and the dir goes on"
         for at in partitions:
             writer.write(*at)
@@ -102,6 +104,7 @@ def one_round(broker, disk, first_topic):
     assert all(writer.write(*at) for at in sound for _ in range(3))
     writer.producer.close()
     broker.stop()
+    assert "log dir failed" in broker.read_log()
     assert "the next start recovers" in broker.tail(), broker.tail()
     disk.unmount()
     disk.mount()
@@ -119,7 +122,7 @@ def one_round(broker, disk, first_topic):
 def start_on_both(broker, disk):
     broker.dirs = [str(broker.data), str(disk.path / "data")]
     broker.properties["log.dirs"] = ",".join(broker.dirs)
-    broker.start()
+    broker.start(**ADMIN)
 
 
 def create(broker, topics, partitions):
@@ -201,7 +204,7 @@ def test_what_cannot_be_read_is_answered_as_such_and_fences_nothing(unreadable, 
         assert read(broker, topic, p) == [b"%d " % n + VALUE for n in range(count)]
         assert producer.send(topic, value=VALUE, partition=p).get(30).offset == count
     producer.close()
-    assert "log dir failed" not in broker.read_log()
+    assert metric(broker, OFFLINE_DIRS) == 0
 
 
 def test_a_segment_that_failed_a_read_is_remembered_when_its_file_is_reopened(unreadable, make_broker):

@@ -389,7 +389,7 @@ def test_a_restore_keeps_the_old_retention_and_leaves_the_topics_of_another_clus
 def test_a_restore_brings_back_the_latest_schemas_and_offsets(make_broker, tmp_path):
     properties, url = {**QUICK, **REGISTRY, "corelog.remote.url": tmp_path.as_uri()}, tmp_path.as_uri()
     written = lambda subject: b"".join(catalog(tmp_path, subject).values())
-    old = make_broker(**properties).start(until="ready")
+    old = make_broker(**properties).start()
     create_topic(old, "t", **TIERED)
     produce(old, values(2))
     until_only_the_active_segment_is_local(old)
@@ -412,14 +412,14 @@ def test_a_restore_brings_back_the_latest_schemas_and_offsets(make_broker, tmp_p
     assert f"{copy.name} is damaged" in report and re.search("_schemas: [1-9][0-9]* record", report), "the version before it counts"
     copy.write_bytes(intact)
     restore(new, url)
-    registry = Registry(new.start(until="ready"))
+    registry = Registry(new.start())
     assert registry.versions(deleted=True) == versions and registry.register("other", record("third")) == last_id + 1
     assert committed(new, "readers") == (22, "note")
 
 
 @pytest.mark.parametrize("damage", ["flipped", "lost"])
 def test_damaged_schemas_do_not_replace_their_copy(make_broker, tmp_path, damage):
-    broker = make_broker(**QUICK, **ADMIN, **REGISTRY, corelog_remote_url=tmp_path.as_uri()).start(until="ready")
+    broker = make_broker(**QUICK, **ADMIN, **REGISTRY, corelog_remote_url=tmp_path.as_uri()).start()
     copied = lambda: b"".join(catalog(tmp_path, "schemas").values())
     error = lambda: json.loads(get(broker, "/health")[1]).get("remote_storage", {}).get("error") or ""
     log = broker.data / "_schemas-0" / f"{0:020}.log"

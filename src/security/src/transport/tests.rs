@@ -8,6 +8,7 @@ use super::{Part, TlsStream, Transport};
 use crate::tls::suites::Suites;
 use crate::tls::{ServerTls, cipher, client_config};
 use bytes::Bytes;
+use corelog_base::test_support::seed;
 use corelog_config::SecuritySettings;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::net::{KernelTls, Listener, ListenerOptions, connect, reserve};
@@ -29,11 +30,6 @@ static IDENTITY: LazyLock<rcgen::CertifiedKey<rcgen::KeyPair>> =
     LazyLock::new(|| rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap());
 
 type Client = StreamOwned<ClientConnection, TcpStream>;
-
-fn seed() -> u64 {
-    let seed = corelog_base::test_support::seed();
-    seed
-}
 
 fn kernels() -> [Option<KernelTls>; 2] {
     let kernel = KernelTls::probe().ok();
