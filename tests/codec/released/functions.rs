@@ -1,0 +1,137 @@
+//! The signature of every released function.
+
+use bytes::Bytes;
+use corelog::base::{ErrorCode, Uuid};
+use corelog::protocol::json::Json;
+use corelog::protocol::shape::Shape;
+use corelog::protocol::varint::VarintError;
+use corelog::protocol::*;
+use std::ops::RangeInclusive;
+
+type M = crate::Ping;
+type T = crate::Ping;
+
+macro_rules! signatures {
+    ($($function:expr => $signature:ty;)+) => {
+        $(const _: () = {
+            type Signature = $signature;
+            let _: Signature = $function;
+        };)+
+    };
+}
+
+signatures! {
+    ApiKey::from_i16 => fn(i16) -> Option<ApiKey>;
+    ApiKey::name => fn(ApiKey) -> &'static str;
+    ApiKey::codec_versions => fn(ApiKey) -> RangeInclusive<i16>;
+    ApiKey::is_flexible => fn(ApiKey, i16) -> bool;
+    ApiKey::request_header_version => fn(ApiKey, i16) -> i16;
+    ApiKey::response_header_version => fn(ApiKey, i16) -> i16;
+    Array::new => fn() -> Array<T>;
+    Array::len => fn(&Array<T>) -> usize;
+    Array::is_empty => fn(&Array<T>) -> bool;
+    Decoder::new => fn(Bytes) -> Decoder;
+    Decoder::remaining => fn(&Decoder) -> usize;
+    Decoder::rest => fn(&Decoder) -> Bytes;
+    Decoder::position => fn(&Decoder) -> usize;
+    Decoder::flexible => fn(&Decoder) -> bool;
+    Decoder::bool => fn(&mut Decoder) -> Result<bool, DecodeError>;
+    Decoder::i8 => fn(&mut Decoder) -> Result<i8, DecodeError>;
+    Decoder::i16 => fn(&mut Decoder) -> Result<i16, DecodeError>;
+    Decoder::u16 => fn(&mut Decoder) -> Result<u16, DecodeError>;
+    Decoder::i32 => fn(&mut Decoder) -> Result<i32, DecodeError>;
+    Decoder::u32 => fn(&mut Decoder) -> Result<u32, DecodeError>;
+    Decoder::i64 => fn(&mut Decoder) -> Result<i64, DecodeError>;
+    Decoder::f64 => fn(&mut Decoder) -> Result<f64, DecodeError>;
+    Decoder::uuid => fn(&mut Decoder) -> Result<Uuid, DecodeError>;
+    Decoder::uvarint => fn(&mut Decoder) -> Result<u32, DecodeError>;
+    Decoder::opt_str => fn(&mut Decoder, bool) -> Result<Option<Str>, DecodeError>;
+    Decoder::opt_classic_str => fn(&mut Decoder, bool) -> Result<Option<Str>, DecodeError>;
+    Decoder::str => fn(&mut Decoder) -> Result<Str, DecodeError>;
+    Decoder::opt_bytes => fn(&mut Decoder, bool) -> Result<Option<Bytes>, DecodeError>;
+    Decoder::bytes => fn(&mut Decoder) -> Result<Bytes, DecodeError>;
+    Decoder::opt_records => fn(&mut Decoder, bool) -> Result<Option<Records>, DecodeError>;
+    Decoder::records => fn(&mut Decoder) -> Result<Records, DecodeError>;
+    Decoder::structure => fn(&mut Decoder, i16) -> Result<T, DecodeError>;
+    Decoder::opt_structure => fn(&mut Decoder, i16, bool) -> Result<Option<T>, DecodeError>;
+    Decoder::opt_tagged_structure => fn(&mut Decoder, i16, bool) -> Result<Option<T>, DecodeError>;
+    Decoder::opt_vec => fn(&mut Decoder, i16, bool) -> Result<Option<Vec<T>>, DecodeError>;
+    Decoder::vec => fn(&mut Decoder, i16) -> Result<Vec<T>, DecodeError>;
+    Decoder::lazy => fn(&mut Decoder, i16) -> Result<Array<T>, DecodeError>;
+    Decoder::skip_tags => fn(&mut Decoder) -> Result<(), DecodeError>;
+    Part::len => fn(&Part) -> usize;
+    Part::is_empty => fn(&Part) -> bool;
+    Encoder::new => fn() -> Encoder;
+    Encoder::with_capacity => fn(usize) -> Encoder;
+    Encoder::len => fn(&Encoder) -> usize;
+    Encoder::is_empty => fn(&Encoder) -> bool;
+    Encoder::finish => fn(Encoder) -> Vec<Part>;
+    Encoder::into_bytes => fn(Encoder) -> Result<Bytes, EncodeError>;
+    Encoder::flexible => fn(&Encoder) -> bool;
+    Encoder::bool => fn(&mut Encoder, bool);
+    Encoder::i8 => fn(&mut Encoder, i8);
+    Encoder::i16 => fn(&mut Encoder, i16);
+    Encoder::u16 => fn(&mut Encoder, u16);
+    Encoder::i32 => fn(&mut Encoder, i32);
+    Encoder::u32 => fn(&mut Encoder, u32);
+    Encoder::i64 => fn(&mut Encoder, i64);
+    Encoder::f64 => fn(&mut Encoder, f64);
+    Encoder::uuid => fn(&mut Encoder, Uuid);
+    Encoder::uvarint => fn(&mut Encoder, u32);
+    Encoder::str => fn(&mut Encoder, &Str) -> Result<(), EncodeError>;
+    Encoder::opt_str => fn(&mut Encoder, &Option<Str>, bool) -> Result<(), EncodeError>;
+    Encoder::error_message => fn(&mut Encoder, &Option<Str>, bool) -> Result<(), EncodeError>;
+    Encoder::opt_classic_str => fn(&mut Encoder, &Option<Str>, bool) -> Result<(), EncodeError>;
+    Encoder::bytes => fn(&mut Encoder, &Bytes) -> Result<(), EncodeError>;
+    Encoder::opt_bytes => fn(&mut Encoder, &Option<Bytes>, bool) -> Result<(), EncodeError>;
+    Encoder::records => fn(&mut Encoder, &Records) -> Result<(), EncodeError>;
+    Encoder::opt_records => fn(&mut Encoder, &Option<Records>, bool) -> Result<(), EncodeError>;
+    Encoder::structure => fn(&mut Encoder, &T, i16) -> Result<(), EncodeError>;
+    Encoder::opt_structure => fn(&mut Encoder, &Option<T>, i16, bool) -> Result<(), EncodeError>;
+    Encoder::opt_tagged_structure => fn(&mut Encoder, &Option<T>, i16, bool) -> Result<(), EncodeError>;
+    Encoder::vec => fn(&mut Encoder, &[T], i16) -> Result<(), EncodeError>;
+    Encoder::opt_vec => fn(&mut Encoder, &Option<Vec<T>>, i16, bool) -> Result<(), EncodeError>;
+    Encoder::lazy => fn(&mut Encoder, &Array<T>, i16) -> Result<(), EncodeError>;
+    Encoder::tag_count => fn(&mut Encoder, u32);
+    Encoder::no_tags => fn(&mut Encoder);
+    Encoder::tag => fn(&mut Encoder, u32, &mut dyn FnMut(&mut Encoder) -> Result<(), EncodeError>) -> Result<(), EncodeError>;
+    Json::get => for<'a> fn(&'a Json, &str) -> Option<&'a Json>;
+    Json::get_mut => for<'a> fn(&'a mut Json, &str) -> Option<&'a mut Json>;
+    decode_all => fn(Bytes, i16) -> Result<M, DecodeError>;
+    decode_request => fn(Bytes, i16) -> Result<M, DecodeError>;
+    encode_to_bytes => fn(&M, i16) -> Result<Bytes, EncodeError>;
+    CatalogEntry::of::<M> => fn(MessageKind) -> CatalogEntry;
+    Records::new => fn() -> Records;
+    Records::len => fn(&Records) -> usize;
+    Records::is_empty => fn(&Records) -> bool;
+    Shape::of_key => fn(MessageKind, i16) -> Option<&'static Shape>;
+    Shape::named => fn(&str) -> Option<&'static Shape>;
+    Shape::read => fn(&Shape, Bytes, i16) -> Result<Json, DecodeError>;
+    Str::new => fn() -> Str;
+    Str::from_static => fn(&'static str) -> Str;
+    Str::as_str => fn(&Str) -> &str;
+    Str::copied => fn(&Str) -> Str;
+    Str::as_bytes => fn(&Str) -> &Bytes;
+    ErrorCode::code => fn(ErrorCode) -> i16;
+    ErrorCode::from_wire => fn(i16) -> ErrorCode;
+    ErrorCode::from_code => fn(i16) -> Option<ErrorCode>;
+    ErrorCode::name => fn(ErrorCode) -> &'static str;
+    ErrorCode::is_ok => fn(ErrorCode) -> bool;
+    Uuid::is_zero => fn(Uuid) -> bool;
+    Uuid::is_reserved => fn(Uuid) -> bool;
+    Uuid::from_random => fn([u8; 16]) -> Option<Uuid>;
+    Uuid::parse => fn(&str) -> Option<Uuid>;
+    Uuid::to_hex => fn(Uuid) -> String;
+    varint::read_u32 => fn(&[u8]) -> Result<(u32, usize), VarintError>;
+    varint::read_u64 => fn(&[u8]) -> Result<(u64, usize), VarintError>;
+    varint::read_i32 => fn(&[u8]) -> Result<(i32, usize), VarintError>;
+    varint::read_i64 => fn(&[u8]) -> Result<(i64, usize), VarintError>;
+    varint::len_u64 => fn(u64) -> usize;
+    varint::len_u32 => fn(u32) -> usize;
+    varint::len_i32 => fn(i32) -> usize;
+    varint::len_i64 => fn(i64) -> usize;
+    varint::put_u64 => fn(&mut Vec<u8>, u64);
+    varint::put_u32 => fn(&mut Vec<u8>, u32);
+    varint::put_i32 => fn(&mut Vec<u8>, i32);
+    varint::put_i64 => fn(&mut Vec<u8>, i64);
+}
