@@ -1,29 +1,58 @@
 #!/usr/bin/env bash
 # Builds the Debian package into target/debian/ and prints its path.
-#   deb.sh [--binary FILE] [--output FILE|DIR] [--deb-version VERSION] [--deb-revision N] [--maintainer NAME]
-# Without --binary, builds with the profile "release".
+#   deb.sh [OPTIONS]
+#     --binary FILE           packages this program. Without it, builds with the profile "release"
+#     --target TRIPLE         builds for x86_64-unknown-linux-gnu or aarch64-unknown-linux-gnu
+#     -o, --output FILE|DIR   a new path without an extension is a directory
+#     --deb-version VERSION, --deb-revision N, --maintainer NAME, --section NAME, --multiarch none|same|foreign
+#     --fast                  compresses less; -Z, --compress-type xz|gz
+#     --install               also installs the package
+#     --offline, --frozen, -q, --quiet, -v, --verbose, --color WHEN     for the build
+# It also accepts those options of cargo-deb that do not change the package of a built, stripped program.
 set -euo pipefail
 # shellcheck source=scripts/packaging/contents.sh
 . "$(dirname "$(readlink -f "$0")")/contents.sh"
-usage() { sed -n '2,/^set /s/^# //p' "$0" >&2; exit 2; }
-binary='' output='' version='' revision=1 maintainer='The corelog authors <corelog@example.invalid>'
-while [ $# -gt 0 ]; do
-  [[ $1 != --*=* ]] || set -- "${1%%=*}" "${1#*=}" "${@:2}"
-  [ $# -gt 1 ] || usage
+usage() { sed -n '2,/^set /s/^# //p' "$0"; }
+acting=binary:,target:,output:,deb-version:,deb-revision:,maintainer:,section:,multiarch:,fast,compress-type:,install
+acting+=,offline,frozen,quiet,verbose,color:,help,version
+ignored=manifest-path:,features:,override-debug:,override-lto:,compress-debug-symbols::,compress-debug-sections::
+ignored+=,all-features,no-default-features,locked,rsyncable,strip,no-dbgsym,no-separate-debug-symbols,no-compress-debug-symbols
+options=$(getopt --name deb.sh --options o:Z:F:qvhV --longoptions "$acting,$ignored" -- "$@") || { usage >&2; exit 2; }
+eval "set -- $options"
+# one_of OPTION VALUE CHOICES...
+one_of() { [[ " ${*:3} " == *" $2 "* ]] || { echo "deb.sh: $1 takes one of: ${*:3}" >&2; exit 2; }; }
+
+binary='' target='' output='' version='' revision=1 maintainer='The corelog authors <corelog@example.invalid>'
+section=net multiarch=none compression=(-Zxz) installs=''
+while [ "$1" != -- ]; do
   case $1 in
-    --binary) binary=$(realpath -e "$2") ;;
-    -o | --output) [[ $2 != */ ]] || mkdir -p "$2"; output=$(realpath -m "$2") ;;
-    --deb-version) version=$2 ;;
-    --deb-revision) revision=$2 ;;
-    --maintainer) maintainer=$2 ;;
-    *) usage ;;
+    --binary) binary=$(realpath -e "$2"); shift ;;
+    --target) one_of "$1" "$2" {x86_64,aarch64}-unknown-linux-gnu; target=${2%%-*}; shift ;;
+    -o | --output) [[ -e $2 || ${2##*/} == *.* ]] || mkdir -p "$2"; output=$(realpath -m "$2"); shift ;;
+    --deb-version) version=$2; shift ;;
+    --deb-revision) revision=$2; shift ;;
+    --maintainer) maintainer=$2; shift ;;
+    --section) section=$2; shift ;;
+    --multiarch) one_of "$1" "$2" none same foreign; multiarch=$2; shift ;;
+    --fast) compression+=(-z1) ;;
+    -Z | --compress-type) one_of "$1" "$2" xz gz gzip; compression[0]=-Z${2/%gz/gzip}; shift ;;
+    --install) installs=1 ;;
+    --offline | --frozen) export CARGO_NET_OFFLINE=true ;;
+    -q | --quiet) export CARGO_TERM_QUIET=true ;;
+    -v | --verbose) export CARGO_TERM_VERBOSE=true ;;
+    --color) export CARGO_TERM_COLOR=$2; shift ;;
+    -h | --help) usage; exit ;;
+    -V | --version) dpkg-deb --version; exit ;;
+    -F | --features | --manifest-path | --override-* | --compress-debug-*) shift ;;
   esac
-  shift 2
+  shift
 done
+[ $# -eq 1 ] || echo "deb.sh: ignoring ${*:2}" >&2
 need dpkg-deb dpkg; need readelf binutils
 cd "$packaging/../.."
-[ -n "$binary" ] || binary=$(build_release "$(uname -m)")
+[ -n "$binary" ] || binary=$(build_release "${target:-$(uname -m)}")
 architecture=$(architecture_of "$binary")
+[ "${target:-$architecture}" = "$architecture" ] || fail "$binary is not a program for $target"
 architecture=$(debian_architecture "$architecture")
 if [ -z "$version" ]; then
   version=$(version_of "$binary")
@@ -43,7 +72,7 @@ cat >"$root/DEBIAN/control" <<CONTROL
 Package: corelog
 Version: $version
 Architecture: $architecture
-Section: net
+Section: $section
 Priority: optional
 Maintainer: $maintainer
 Installed-Size: $(du -sk --apparent-size "$root" | cut -f1)
@@ -52,5 +81,10 @@ Suggests: ca-certificates, libgssapi-krb5-2
 Description: A drop-in replacement for the Apache Kafka broker
 $(sed 's/^/ /' "$packaging/description.txt")
 CONTROL
-dpkg-deb --root-owner-group -Zxz --build "$root" "$output" >/dev/null
+[ "$multiarch" = none ] || echo "Multi-Arch: $multiarch" >>"$root/DEBIAN/control"
+mkdir -p "$(dirname "$output")"
+dpkg-deb --root-owner-group "${compression[@]}" --build "$root" "$output" >/dev/null
 echo "$output"
+[ -n "$installs" ] || exit 0
+as_root=(); [ "$(id -u)" -eq 0 ] || as_root=(sudo)
+"${as_root[@]}" dpkg --install "$output"
