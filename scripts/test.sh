@@ -4,7 +4,9 @@
 #                                          and Python, and writes only to the checkout and Cargo's cache
 #   scripts/test.sh lint                   only rustfmt, clippy and mypy
 # These need further programs. They list what they would install and ask, unless the next argument is --yes:
-#   scripts/test.sh all                    everything
+#   scripts/test.sh all                    what CI runs: all kinds of tests, with fixed seeds
+#   scripts/test.sh long                   also the slow variants, the timed bench and the peers' long lists, with a fresh seed.
+#                                          It takes hours: run it for a release, and after a change to what these test
 #   scripts/test.sh quick                  the unit tests and the main scenarios on the debug build, in five minutes
 #   scripts/test.sh quick ARGS...          only these scenarios on the debug build, which is rebuilt incrementally
 #   scripts/test.sh clients [ARGS...]      only the scenarios with real clients; ARGS go to pytest (tests/README.md)
@@ -17,6 +19,7 @@ usage() { sed -n '2,/^set /s/^# //p' scripts/test.sh; }
 only=${1:-basic}; [ $# -eq 0 ] || shift
 case $only in
   basic | all | quick | clients | packages | lint) ;;
+  long) export LONG=1 SEED=${SEED:-$((RANDOM * 32768 + RANDOM))}; echo "SEED=$SEED" ;;
   -h | --help) usage; exit ;;
   *) usage >&2; exit 2 ;;
 esac
@@ -24,28 +27,42 @@ may_install=${CI:-}; if [ "${1:-}" = --yes ]; then may_install=1; shift; fi
 export LC_ALL=C.UTF-8 CARGO_TERM_COLOR=never PYTHONDONTWRITEBYTECODE=1 DEBIAN_FRONTEND=noninteractive
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}"); export CARGO_TARGET_DIR=$target
 tools=$target/test-tools; logs=$target/test-logs; rm -rf "$logs"; mkdir -p "$tools" "$logs"
-case $only in basic | all) export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 ;; esac # builds sooner
+case $only in basic | all | long) export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 ;; esac # builds sooner
 passed=0 failed=0 began=$SECONDS
 ulimit -n "$(ulimit -Hn)"
 # One file of scenarios per CPU, as far as each has 4 GiB for its JVMs.
 workers=${WORKERS:-$(awk -v cpus="$(nproc)" '/^MemTotal/ {n = int($2 / 2^22); n = n < cpus ? n : cpus; print n < 1 ? 1 : n}' /proc/meminfo)}
 
 say() { printf '== %4d s  %s\n' $((SECONDS - began)) "$*"; }
+# timed NAME COMMAND...: steps overlap, so the summary also has the CPU time of each. Call it in a subshell, which has no other jobs.
+timed() {
+  local TIMEFORMAT="%0R %0U %0S $1"; shift
+  { time "$@" 2>&3 3>&-; } 3>&2 2>>"$logs/times"
+}
 # count SUITE PASSED FAILED
 count() { passed=$((passed + $2)) failed=$((failed + $3)); summary+=("$(printf '%-28s %4d passed, %d failed' "$1" "$2" "$3")"); }
 summary=() left_out=()
 finish() {
+  awk '$1 > 4 {s = $1; cpu = $2 + $3; sub(/^[0-9]+ [0-9]+ [0-9]+ /, ""); printf "%-28s %4d s, %4d s of CPU\n", $0, s, cpu}' "$logs/times"
   printf '\n'; printf '%s\n' "${summary[@]}"; say "done"
   [ ${#left_out[@]} -eq 0 ] || printf 'left out: %s\n' "${left_out[@]}"
   echo "$passed passed, $failed failed"
   [ "$failed" -eq 0 ] && [ "$passed" -gt 0 ]; exit
 }
-# step NAME COMMAND...: something the suites stand on; without it nothing after can run, and that is a failure
-step() {
-  local name=$1; shift; say "$name"
-  "$@" >>"$logs/${name// /-}.log" 2>&1 && return
-  tail -40 "$logs/${name// /-}.log"; count "$name" 0 1; finish
-}
+# start NAME COMMAND...: runs a job in the background, with its output in a log
+declare -A job
+start() { timed "$@" >"$logs/${1// /-}.log" 2>&1 & job[$1]=$!; }
+# start_when_idle NAME PROGRAM...: for a job without deadlines, which gets the CPU time that others leave unused
+start_when_idle() { start "$1" setpriv --pdeathsig TERM chrt --idle 0 "${@:2}"; }
+trap 'jobs -p | xargs -r kill 2>/dev/null' EXIT
+report_failure() { tail -100 "$logs/${1// /-}.log"; count "$1" 0 1; }
+succeeded() { say "$1"; wait "${job[$1]}" || { report_failure "$1"; false; }; }
+# require NAME...: waits for jobs without which nothing further can run
+require() { local name; for name; do succeeded "$name" || finish; done; }
+# collect NAME...: waits for jobs, and counts each as one test
+collect() { local name; for name; do ! succeeded "$name" || count "$name" 1 0; done; }
+# step NAME COMMAND...: a required job in the foreground, where Ctrl-C reaches it
+step() { say "$1"; (timed "$@") >"$logs/${1// /-}.log" 2>&1 || { report_failure "$1"; finish; }; }
 has() { command -v "$1" >/dev/null; }
 
 missing_packages() { # Debian packages of the commands that are missing
@@ -143,7 +160,7 @@ mqtt_js() {
 # rust_tests SUITE ARGS...: runs cargo test and counts; ignored tests count as failed
 rust_tests() {
   local suite=$1 log=$logs/$1.log code; shift; say "$suite"
-  cargo test --no-fail-fast "$@" >"$log" 2>&1; code=$?
+  (timed "$suite" "${with_clippy[@]}" cargo test --no-fail-fast "$@") >"$log" 2>&1; code=$?
   local counts; counts=$(awk '/^test result:/ {p += $4; f += $6; i += $8} END {print p + 0, f + i}' "$log")
   local p=${counts% *} f=${counts#* }
   [ "$code" -eq 0 ] || [ "$f" -gt 0 ] || f=1 # it did not build, or a test ended the process
@@ -151,67 +168,47 @@ rust_tests() {
   if [ "$f" -gt 0 ]; then grep -E '^error|^test .*(FAILED|ignored)|panicked at' -A4 "$log" | tail -150; fi
   count "$suite" "$p" "$f"
 }
-# short_campaign: the broker against the floors; fails where a ratio is far outside of the recorded one (bench/README.md).
+# bench NAME ARGS...: a short campaign (bench/README.md), beside which nothing may run.
 # The bench is the debug build: what counts is that it is the same as when recorded.
-short_campaign() {
-  local log=$logs/short-campaign.log; say "short campaign"
-  if "$target/debug/bench" judge bench/campaigns/ci/plan.toml bench/campaigns/ci/recorded.toml \
-    --binary "$target/release/corelog" --dir "$tools" >>"$log" 2>&1; then count "short campaign" 1 0; else tail -30 "$log"; count "short campaign" 0 1; fi
-}
-# short_campaign_counts: hops between cores and system calls; fails where a count exceeds its limit in the campaign's file.
-short_campaign_counts() {
-  say "short campaign counts"
-  "$target/debug/bench" campaign bench/campaigns/ci/counts.toml --no-floor --syscalls \
-    --binary "$target/release/corelog" --dir "$tools" 2>&1 | tee "$logs/short-campaign-counts.log"
-  count "short campaign counts" $((PIPESTATUS[0] == 0)) $((PIPESTATUS[0] != 0))
-}
-# in_background NAME COMMAND...: a check without deadlines, on the CPU time that the scenarios leave unused
-declare -A background
-in_background() {
-  local name=$1; shift
-  setpriv --pdeathsig TERM chrt --idle 0 "$@" >"$logs/$name.log" 2>&1 & background[$name]=$!
-}
-# collect NAME...: waits for those checks and counts each as one test
-collect() {
-  local name
-  for name; do
-    say "$name"
-    if wait "${background[$name]}"; then count "$name" 1 0; else tail -100 "$logs/$name.log"; count "$name" 0 1; fi
-  done
-}
+bench() { start "$1" "$target/debug/bench" "${@:2}" --binary "$target/release/corelog" --dir "$tools"; collect "$1"; }
 lint_tools() { { cargo fmt --version && cargo clippy --version; } || rustup component add rustfmt clippy; }
+# start_lint CLIPPY-ARGS...
 start_lint() {
-  step "lint tools" lint_tools
-  in_background rustfmt cargo fmt --all --check
-  in_background clippy tests/lint/clippy.py
-  in_background mypy "$tools/venv/bin/mypy" --config-file tests/lint/mypy.ini
+  start_when_idle rustfmt cargo fmt --all --check
+  start_when_idle clippy "${with_clippy[@]}" tests/lint/clippy.py "$@"
+  start_when_idle mypy "$tools/venv/bin/mypy" --config-file tests/lint/mypy.ini
 }
-# These have deadlines, so they keep the normal priority. They mostly wait.
+# start_kafka_tests LIST: these have deadlines, so they keep the normal priority. They mostly wait.
 start_kafka_tests() {
-  OUT=$logs/kafka-integration setpriv --pdeathsig KILL tests/compat/kafka_integration/{run.sh,ci.txt} >"$logs/kafka-integration.log" 2>&1 &
-  background[kafka-integration]=$!
+  start kafka-integration env OUT="$logs/kafka-integration" setpriv --pdeathsig KILL tests/compat/kafka_integration/{run.sh,"$1"}
 }
-start_packaging() { in_background packaging tests/packages/prepare.sh "$tools" "$target/release/corelog"; }
+start_packaging() { start_when_idle packaging tests/packages/prepare.sh "$tools" "$target/release/corelog"; }
 # scenario_tools: builds the clients, and waits for what is fetched in the background
 scenario_tools() {
   step "librdkafka" librdkafka
   step "franz-go" franz_go
   step "MQTT.js" mqtt_js
-  step "python packages" wait "$python"
-  step "Apache Kafka tools" wait "$maven"
-  step "object stores" wait "$stores"
-  { tests/clients/old/install.sh "$tools" && tests/compat/install.sh "$tools" kafka-python; } >"$logs/old-clients.log" 2>&1 & old=$!
+  require "python packages" "Apache Kafka tools" "object stores"
+  start "old clients" tests/clients/old/install.sh "$tools"
+  [ -z "${LONG:-}" ] || step "kafka-python's tests" tests/compat/install.sh "$tools" kafka-python
   step "mdBook" install_mdbook
   step "Avro" avro_jar
   step "JVM archives" env -C tests python3 -m harness.jvm "$tools"/kafka{,-3.9.1,-4.4.0}
-  step "old clients" wait "$old"
+  require "old clients"
   step "registry clients" tests/clients/registry/install.sh "$tools"
+}
+# with_folder ARGUMENT: scenarios/test_groups.py stands for that file in the folder of its subject
+with_folder() {
+  local file=${1%%::*}
+  [[ $1 == scenarios/test_* ]] && file=$(cd tests && compgen -G "scenarios/*/${file#*/}") && set -- "$file${1#*.py}"
+  printf '%s' "$1"
 }
 # scenarios SUITE ARGS...: runs pytest and counts; skipped scenarios count as failed
 scenarios() {
-  local suite=$1 report=$logs/$1.xml; shift; say "$suite"; rm -f "$report"
-  (cd tests && CORELOG_CHECK_INVARIANTS=1 LEFT_OUT=$logs/$suite.left-out "$tools/venv/bin/python" -m pytest -n "$workers" --dist loadfile --junitxml "$report" --durations=25 "$@") 2>&1 |
-    tee "$logs/$suite.log"
+  local suite=$1 report=$logs/$1.xml arguments=() word; shift; say "$suite"; rm -f "$report"
+  for word; do arguments+=("$(with_folder "$word")"); done
+  (cd tests && CORELOG_CHECK_INVARIANTS=1 LEFT_OUT=$logs/$suite.left-out timed "$suite" "$tools/venv/bin/python" -m pytest \
+    -n "$workers" --dist loadfile --junitxml "$report" --durations=25 "${arguments[@]}") 2>&1 | tee "$logs/$suite.log"
   local counts; counts=$(python3 - "$report" <<'PY' || echo "0 1"
 import sys, xml.etree.ElementTree as tree
 suite = tree.parse(sys.argv[1]).getroot().find("testsuite")
@@ -224,80 +221,92 @@ PY
   [ ! -f "$logs/$suite.left-out" ] || mapfile -t -O ${#left_out[@]} left_out <"$logs/$suite.left-out"
 }
 start_simulations() {
-  in_background simulation "$target/release/simulation" # tests/simulation/README.md
-  in_background simulation-tiered "$target/release/simulation" --situation tiered --seeds 20
-  in_background simulation-power-cuts "$target/release/simulation" --situation power-cuts --seeds 20
-  in_background simulation-counts "$target/release/simulation" --counts
-  in_background quorum "$target/release/quorum-simulation" # tests/quorum/README.md
+  start_when_idle simulation "$target/release/simulation" # tests/simulation/README.md
+  start_when_idle simulation-tiered "$target/release/simulation" --situation tiered --seeds 20
+  start_when_idle simulation-power-cuts "$target/release/simulation" --situation power-cuts --seeds 20
+  start_when_idle simulation-counts "$target/release/simulation" --counts
+  start_when_idle quorum "$target/release/quorum-simulation" # tests/quorum/README.md
 }
 
 # Always the same packages: fewer would give dependencies other features, and the broker would be compiled again.
 workspace=(--workspace --exclude corelog-clients)
 # At a low priority, on the CPU time that the debug build and the Rust tests leave unused.
 start_release_build() {
-  nice cargo build --release "${workspace[@]}" --bin corelog --bin simulation --bin quorum-simulation \
-    >"$logs/release-build.log" 2>&1 & release=$!
+  start "release build" nice cargo build --release "${workspace[@]}" --bin corelog --bin simulation --bin quorum-simulation
+}
+with_clippy=()
+# The Rust tests and the debug programs. The build is the same with and without `all`, and includes Clippy's checks.
+debug_build() {
+  ! cargo clippy --version >/dev/null 2>&1 || with_clippy=(env RUSTC_WORKSPACE_WRAPPER="$PWD/tests/lint/rustc-with-clippy.sh")
+  step "debug build" "${with_clippy[@]}" cargo build "${workspace[@]}" --bins --tests
 }
 
 case $only in basic | lint) ;; *) missing=$(missing_packages); confirm "$missing" ;; esac
 exec </dev/null
-if [ "$only" = lint ]; then step "python packages" python_packages; start_lint; collect rustfmt clippy mypy; finish; fi
+if [ "$only" = lint ]; then
+  step "python packages" python_packages; step "lint tools" lint_tools
+  start_lint; collect rustfmt clippy mypy; finish
+fi
 if [ "$only" = basic ]; then
   python3 -c 'import ensurepip, tomllib' 2>/dev/null || refuse "install Python 3.11 or newer with venv first (Debian: python3-venv)"
-  (python_packages) >"$logs/python-packages.log" 2>&1 & python=$!
+  start "python packages" python_packages
   start_release_build
-  step "debug build" cargo test --no-run "${workspace[@]}"
+  debug_build
   rust_tests rust "${workspace[@]}"
-  step "release build" wait "$release"; step "python packages" wait "$python"
+  require "release build" "python packages"
   start_simulations
   scratch=$(mktemp -d) # not in the checkout, whose path can be too long for a socket
   BASIC=1 scenarios clients --basetemp "$scratch" "$@"
   if [ "$failed" -eq 0 ]; then chmod -R u+rwX "$scratch"; rm -rf "$scratch"; else say "the scenarios' files are in $scratch"; fi
   collect simulation{,-tiered,-power-cuts,-counts} quorum
-  left_out+=("the packages, the short campaign and the lint checks: scripts/test.sh all")
+  left_out+=("the packages, the bench's counts and the lint checks: scripts/test.sh all")
   finish
 fi
+[ "$only" = quick ] || start_release_build
 # shellcheck disable=SC2086 # a list of names
 step "Debian packages" install_packages $missing
 # What is fetched comes while the compiler works.
-(python_packages) >"$logs/python-packages.log" 2>&1 & python=$!
-(kafka_jars) >"$logs/Apache-Kafka-tools.log" 2>&1 & maven=$!
-(object_stores) >"$logs/object-stores.log" 2>&1 & stores=$!
-if [ "$only" = quick ]; then
-  # With a test among the targets the features are those of cargo test, so the two share one build.
-  step "debug build" cargo build "${workspace[@]}" --bin corelog --test structure
-  if [ $# -eq 0 ]; then
-    rust_tests rust "${workspace[@]}" --lib --test structure --test local_client
-    set -- scenarios/*/test_{clients,transactions,cluster_admin,admin_listener,console_access,authorization,sasl,logging}.py
-  fi
-  scenario_tools
-  CORELOG_BIN=$target/debug/corelog scenarios clients "$@"; finish
-fi
-start_release_build
-if [ "$only" = packages ]; then
-  step "release build" wait "$release"; step "python packages" wait "$python"
-  start_packaging; collect packaging; scenarios packages packages "$@"; finish
-fi
-if [ "$only" = all ]; then
-  step "debug build" cargo build "${workspace[@]}" --bins --tests
-  rust_tests rust "${workspace[@]}"
-fi
+start "python packages" python_packages
+start "Apache Kafka tools" kafka_jars
+start "object stores" object_stores
+case $only in
+  quick)
+    # With a test among the targets the features are those of cargo test, so the two share one build.
+    step "debug build" cargo build "${workspace[@]}" --bin corelog --test structure
+    if [ $# -eq 0 ]; then
+      rust_tests rust "${workspace[@]}" --lib --test structure --test local_client
+      set -- scenarios/test_{clients,transactions,cluster_admin,admin_listener,console_access,authorization,sasl,logging}.py
+    fi
+    scenario_tools
+    CORELOG_BIN=$target/debug/corelog scenarios clients "$@"; finish ;;
+  packages)
+    require "release build" "python packages" "Apache Kafka tools" "object stores"
+    start_packaging; collect packaging; scenarios packages packages "$@"; finish ;;
+  clients) scenario_tools; require "release build"; scenarios clients "$@"; finish ;;
+esac
+
+step "lint tools" lint_tools
+debug_build
+rust_tests rust "${workspace[@]}"
 scenario_tools
-step "release build" wait "$release"
-if [ "$only" = all ]; then
-  short_campaign # measures, so nothing runs beside it
-  short_campaign_counts
-  start_simulations
-  in_background simulation-overflow "$target/debug/simulation" --from 1001 --seeds 16 # only this build has overflow checks
-  in_background quorum-overflow "$target/debug/quorum-simulation" --seeds 30
-  start_lint
-  start_packaging
-  if [ "$(id -u)" -eq 0 ]; then start_kafka_tests; else left_out+=("Apache Kafka's integration tests: they need root"); fi
+require "release build"
+bench "bench counts" campaign bench/campaigns/ci/counts.toml --no-floor --syscalls
+if [ "$only" = long ]; then
+  bench "timed bench" judge bench/campaigns/ci/{plan,recorded}.toml
+  start_when_idle simulation-fresh "$target/release/simulation" --from "$SEED" --seeds 3000
+  kafka_tests=classes.txt
+else
+  left_out+=("the timed bench, fresh seeds and most of Apache Kafka's integration tests: scripts/test.sh long")
+  kafka_tests=ci.txt
 fi
+start_simulations
+start_when_idle simulation-overflow "$target/debug/simulation" --from 1001 --seeds 16 # only this build has overflow checks
+start_when_idle quorum-overflow "$target/debug/quorum-simulation" --seeds 30
+start_lint --built
+start_packaging
+if [ "$(id -u)" -eq 0 ]; then start_kafka_tests $kafka_tests; else left_out+=("Apache Kafka's integration tests: they need root"); fi
 scenarios clients "$@"
-if [ "$only" = all ]; then
-  collect packaging; scenarios packages packages # these mostly wait, so the other checks go on beside them
-  collect simulation{,-tiered,-power-cuts,-overflow,-counts} quorum{,-overflow} rustfmt clippy mypy
-  [ -z "${background[kafka-integration]:-}" ] || collect kafka-integration
-fi
+collect packaging; scenarios packages packages # these mostly wait, so the other checks go on beside them
+collect simulation{,-tiered,-power-cuts,-overflow,-counts} quorum{,-overflow} rustfmt clippy mypy
+for name in simulation-fresh kafka-integration; do [ -z "${job[$name]:-}" ] || collect $name; done
 finish

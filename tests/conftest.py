@@ -28,7 +28,7 @@ def _absent_markers():
     """The markers of the scenarios that cannot run here, each with the reason."""
     no_mounts = loopfs.why_not()
     reasons = {
-        "long": not LONG and "are slow variants: LONG=1",
+        "long": not LONG and "are slow variants: scripts/test.sh long",
         "corelog": not IS_CORELOG and "test what Apache Kafka does not have",
         "karapace": not os.environ.get("KARAPACE") and "need Karapace: KARAPACE=COMMAND",
         "previous_release": not os.environ.get("PREVIOUS_RELEASE") and "need the last release: PREVIOUS_RELEASE=PROGRAM",

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""Clippy on new code, tests too: fails on any finding beyond those of older code in clippy-known.txt, a list that only shrinks."""
+"""Clippy on new code, tests too: fails on any finding beyond those of older code in clippy-known.txt, a list that only shrinks.
+
+With `--built`, Cargo repeats the findings of a build with rustc-with-clippy.sh instead of checking again."""
 
 import json
 import subprocess
@@ -23,10 +25,13 @@ def findings(output):
 
 
 def main():
-    command = ["cargo", "clippy", *PACKAGES, "--all-targets", "--message-format=json"]
+    action = ("build", "--bins", "--tests") if sys.argv[1:] == ["--built"] else ("clippy", "--all-targets")
+    command = ["cargo", *action, *PACKAGES, "--message-format=json"]
     clippy = subprocess.run(command, cwd=HERE.parents[1], stdout=subprocess.PIPE, text=True)
     known = Counter((HERE / "clippy-known.txt").read_text().splitlines())
-    new = {key: messages for key, messages in findings(clippy.stdout).items() if len(messages) > known[key]}
+    found = findings(clippy.stdout)
+    assert clippy.returncode or not known or any(" clippy::" in key for key in found), "Clippy did not run"
+    new = {key: messages for key, messages in found.items() if len(messages) > known[key]}
     for key, messages in new.items():
         print(f"{key}: {len(messages)} findings, {known[key]} known", *messages.values(), sep="\n")
     return clippy.returncode or bool(new)

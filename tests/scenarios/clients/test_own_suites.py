@@ -1,6 +1,10 @@
 """Short form of the long matrices (`scripts/dev/compat.sh`): kafka-python's own tests of consumer and producer, unchanged."""
 
+import pytest
+
 from compat.test_kafka_python import run_suite, start
+
+pytestmark = pytest.mark.long
 
 #: the suite leaves it out itself: for brokers before 0.10.1
 LEFT_OUT = {"consumer::kafka_consumer_offsets_for_time_old"}
