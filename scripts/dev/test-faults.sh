@@ -7,6 +7,7 @@
 # Seeds and what was seen are printed.
 set -euo pipefail
 cd "$(dirname "$(readlink -f "$0")")/../.."
+export SEED=${SEED:-$((RANDOM * 32768 + RANDOM))} # each test prints it
 what=${1:-all}
 wanted() { [ "$what" = all ] || [ "$what" = "$1" ]; }
 if wanted bytes; then

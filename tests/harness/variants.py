@@ -1,4 +1,4 @@
-"""Variants of a slow scenario that only `LONG=1` runs."""
+"""Variants of a slow scenario that only `scripts/test.sh long` or `LONG=1` runs."""
 
 import pytest
 
