@@ -237,7 +237,8 @@ start_release_build() {
 with_clippy=()
 # The Rust tests and the debug programs. The build is the same with and without `all`, and includes Clippy's checks.
 debug_build() {
-  ! cargo clippy --version >/dev/null 2>&1 || with_clippy=(env RUSTC_WORKSPACE_WRAPPER="$PWD/tests/lint/rustc-with-clippy.sh")
+  ! cargo clippy --version >/dev/null 2>&1 || # clippy.py judges the findings, so none stops the build
+    with_clippy=(env CLIPPY_ARGS=--cap-lints=warn RUSTC_WORKSPACE_WRAPPER="$PWD/tests/lint/rustc-with-clippy.sh")
   step "debug build" "${with_clippy[@]}" cargo build "${workspace[@]}" --bins --tests
 }
 
