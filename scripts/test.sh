@@ -30,8 +30,8 @@ tools=$target/test-tools; logs=$target/test-logs; rm -rf "$logs"; mkdir -p "$too
 case $only in basic | all | long) export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 ;; esac # builds sooner
 passed=0 failed=0 began=$SECONDS
 ulimit -n "$(ulimit -Hn)"
-# One file of scenarios per CPU, as far as each has 4 GiB for its JVMs.
-workers=${WORKERS:-$(awk -v cpus="$(nproc)" '/^MemTotal/ {n = int($2 / 2^22); n = n < cpus ? n : cpus; print n < 1 ? 1 : n}' /proc/meminfo)}
+# Scenarios often wait, so one file per CPU and one more run at once, as far as each has 4 GiB for its JVMs.
+workers=${WORKERS:-$(awk -v most=$(($(nproc) + 1)) '/^MemTotal/ {n = int($2 / 2^22); n = n < most ? n : most; print n < 1 ? 1 : n}' /proc/meminfo)}
 
 say() { printf '== %4d s  %s\n' $((SECONDS - began)) "$*"; }
 # timed NAME COMMAND...: steps overlap, so the summary also has the CPU time of each. Call it in a subshell, which has no other jobs.
@@ -165,7 +165,7 @@ rust_tests() {
   local p=${counts% *} f=${counts#* }
   [ "$code" -eq 0 ] || [ "$f" -gt 0 ] || f=1 # it did not build, or a test ended the process
   [ $((p + f)) -gt 0 ] || f=1
-  if [ "$f" -gt 0 ]; then grep -E '^error|^test .*(FAILED|ignored)|panicked at' -A4 "$log" | tail -150; fi
+  if [ "$f" -gt 0 ]; then grep -E '^error|^test .* \.\.\. (FAILED|ignored)|panicked at' -A4 "$log" | tail -150; fi
   count "$suite" "$p" "$f"
 }
 # bench NAME ARGS...: a short campaign (bench/README.md), beside which nothing may run.
