@@ -2,8 +2,6 @@
 
 import pytest
 
-from compat.test_kafka_python import run_suite, start
-
 pytestmark = pytest.mark.long
 
 #: the suite leaves it out itself: for brokers before 0.10.1
@@ -18,6 +16,8 @@ def wrong_in(found):
 def test_kafka_pythons_own_tests_of_consumer_and_producer(make_broker, tmp_path):
     """What fails is asked once more: kafka-python 3.0.12 forgets a subscription that is made while the answer to its first
     metadata request is on its way, and looks at the topic five minutes later (on any broker, where the machine is busy)."""
+    from compat.test_kafka_python import run_suite, start  # reads the suite, which only a long run installs
+
     broker = start(make_broker)
     found = run_suite(broker, tmp_path, FILES)
     assert len(found) > 15, f"the suite has shrunk: {sorted(found)}"
