@@ -4,6 +4,7 @@
 mod backup;
 mod catalog;
 pub mod logging;
+mod replica;
 pub mod restart;
 mod sandbox;
 

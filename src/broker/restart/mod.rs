@@ -33,7 +33,7 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
                     why
                 }
             },
-            _ => "unknown request".into(),
+            _ => super::replica::answer(&node, request).unwrap_or_else(|| "unknown request".into()),
         })
     };
     let restart = move || {

@@ -43,6 +43,10 @@ pub struct MemberConfig {
     pub log_dir_failure_timeout: Duration,
     /// `corelog.log.dir.stall.timeout.ms`.
     pub log_dir_stall_timeout: Duration,
+    /// `corelog.repair.reader.wait.ms`.
+    pub repair_reader_wait: Duration,
+    /// `corelog.tombstone.hold.max.ms`.
+    pub tombstone_hold_max_ms: i64,
     /// `controller.quorum.request.timeout.ms`.
     pub quorum_request_timeout: Duration,
     /// `controller.quorum.retry.backoff.ms`.
@@ -69,6 +73,8 @@ impl MemberConfig {
             controlled_shutdown: s.flag("controlled.shutdown.enable"),
             log_dir_failure_timeout: duration("log.dir.failure.timeout.ms"),
             log_dir_stall_timeout: duration("corelog.log.dir.stall.timeout.ms"),
+            repair_reader_wait: duration("corelog.repair.reader.wait.ms"),
+            tombstone_hold_max_ms: s.number("corelog.tombstone.hold.max.ms"),
             quorum_request_timeout: duration("controller.quorum.request.timeout.ms"),
             quorum_retry_backoff: duration("controller.quorum.retry.backoff.ms"),
             quorum_fetch_bytes_max: s.number("controller.quorum.fetch.max.bytes"),

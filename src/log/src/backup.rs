@@ -5,6 +5,7 @@ use crate::format::checkpoint::{CLEANED, HIGH_WATERMARKS, LOG_STARTS, OffsetChec
 use crate::format::files::{CLEANED_SUFFIX, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::format::scan::Scanner;
 use crate::format::txn_index;
+use crate::gaps::{GAPS_FILE, GapHistory};
 use crate::removal::disk;
 use crate::removal::replace::with_suffix;
 use corelog_base::{Offset, TopicPartition, Uuid};
@@ -54,6 +55,7 @@ pub struct LogState {
     high_watermark: Offset,
     cleaned: Option<Offset>,
     epochs: String,
+    gaps: Option<Arc<GapHistory>>,
 }
 
 impl Log {
@@ -80,6 +82,7 @@ impl Log {
             // A first round leaves offset gaps before it writes its checkpoint.
             cleaned: cleaned.or(self.config.compact.then_some(self.start)),
             epochs: epochs.encode(),
+            gaps: self.gaps.clone(),
         }
     }
 }
@@ -146,6 +149,7 @@ impl Staging {
             File::open(&FileKind::Log.path(&staged, log.active), OpenMode::CreateNew)?;
         }
         fs::write_replacing(&staged.join(LEADER_EPOCH_CHECKPOINT), log.epochs.as_bytes())?;
+        log.gaps.iter().try_for_each(|gaps| fs::write_replacing(&staged.join(GAPS_FILE), gaps.encode().as_bytes()))?;
         let offsets = [(RECOVERY_POINTS, log.active), (LOG_STARTS, log.start), (HIGH_WATERMARKS, log.high_watermark)];
         for (file, offset) in offsets.into_iter().chain(log.cleaned.map(|offset| (CLEANED, offset))) {
             self.checkpoints.entry(file).or_default().set(log.partition.clone(), offset);

@@ -6,6 +6,7 @@ use crate::config::LogConfig;
 use crate::directories::health::DirHealth;
 use crate::format::epochs::{EpochEnd, Epochs};
 use crate::format::files::FileKind;
+use crate::gaps::GapHistory;
 use crate::journal::JournalState;
 use crate::producers::Producers;
 use crate::reading::hints::Hints;
@@ -64,6 +65,8 @@ pub struct Log {
     pub(super) used: bool,
     /// Records are missing before others that are intact, and no repair has ended since.
     pub(super) is_damaged: bool,
+    pub(super) gaps: Option<Arc<GapHistory>>,
+    pub(super) is_writing_gaps: bool,
     /// If all records were deleted when the log was opened: the leader epoch at its end, which `epochs` has dropped.
     pub(super) emptied: Option<Box<EpochEnd>>,
     /// The log's directory failed: nothing is appended any more.
@@ -220,12 +223,12 @@ impl Log {
 
     /// True when nothing is queued and no job is out: the log may be truncated, closed or deleted.
     pub fn is_idle(&self) -> bool {
-        self.queue.is_empty() && !self.writing && !self.flushing && !self.replacing
+        self.queue.is_empty() && self.has_no_job()
     }
 
     /// True when no write, no flush and no compaction is under way; batches may be queued.
     pub fn has_no_job(&self) -> bool {
-        !self.writing && !self.flushing && !self.is_replacing()
+        !self.writing && !self.flushing && !self.replacing && !self.is_writing_gaps
     }
 
     /// Most writes have one batch, and a queue would start with room for four.

@@ -25,6 +25,7 @@ pub mod core;
 pub mod directories;
 pub mod error;
 pub mod format;
+pub mod gaps;
 mod invariants;
 pub mod journal;
 mod prefetch;

@@ -157,8 +157,10 @@ pub struct Segment {
     pub txn_index: TxnIndexState,
     /// Its files are on the device, indexes included, and nothing will change them.
     pub synced: bool,
-    /// When its file was last written, where retention has looked.
+    /// When its file was last written, if retention has found that its timestamps do not tell its age.
     pub modified: Option<TimestampMs>,
+    /// False while its age is unknown, or known only from its time index.
+    pub is_age_confirmed: bool,
 }
 
 impl Segment {
@@ -173,6 +175,7 @@ impl Segment {
             txn_index: TxnIndexState::Entries(0),
             synced: false,
             modified: None,
+            is_age_confirmed: true,
         }
     }
 
@@ -183,7 +186,7 @@ impl Segment {
 
     /// What retention by time goes by: the largest timestamp, else when the file was written. `None`: not looked yet.
     pub fn age(&self) -> Option<TimestampMs> {
-        self.largest_time().or(self.modified)
+        self.largest_time().max(self.modified)
     }
 
     /// The path of its log file.

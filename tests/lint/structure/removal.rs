@@ -45,3 +45,44 @@ fn imported_and_qualified_calls_are_found() {
     );
     assert!(calls("disk::rename(a, b); remove_dir_after(a, b)").is_empty());
 }
+
+/// Each reason for deleting records, and the files below `src/log/src` whose checks establish it.
+const REASONS: [(&str, &[&str]); 10] = [
+    ("Retention", &["removal/retention.rs"]),
+    (
+        "BelowLogStart",
+        &["recovery/recover.rs", "removal/retention.rs", "removal/stray_evidence.rs", "removal/truncate.rs"],
+    ),
+    ("Uploaded", &["removal/retention.rs", "removal/truncate.rs"]),
+    ("ReplicaDeleted", &["directories/dirs.rs", "removal/stray_evidence.rs"]),
+    ("Compacted", &["recovery/found.rs", "removal/replace.rs"]),
+    ("Diverged", &["removal/truncate.rs"]),
+    ("TornEnd", &["appending/write.rs", "recovery/recover.rs", "recovery/segments.rs", "removal/stray.rs"]),
+    (
+        "Copied",
+        &[
+            "directories/log_copy.rs",
+            "journal/file.rs",
+            "journal/replay.rs",
+            "recovery/repair.rs",
+            "recovery/segments.rs",
+            "removal/disk.rs",
+            "removal/stray.rs",
+            "removal/stray_evidence.rs",
+        ],
+    ),
+    ("UnusedCopy", &["directories/log_copy.rs", "removal/stray.rs"]),
+    ("Operator", &["removal/stray.rs", "removal/stray_evidence.rs"]),
+];
+
+#[test]
+fn only_the_check_that_establishes_a_reason_constructs_it() {
+    let sources = sources();
+    for (reason, checks) in REASONS {
+        let users = sources.iter().filter(|source| source.code().contains(&format!("Reason::{reason}")));
+        let mut files =
+            Vec::from_iter(users.filter_map(|source| Some(source.path.to_str()?.split_once("log/src/")?.1)));
+        files.sort_unstable();
+        assert_eq!(files, checks, "{reason}");
+    }
+}

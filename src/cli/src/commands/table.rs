@@ -11,6 +11,7 @@ pub const TOOLS: &[Tool] = &[
     local::dump_log::TOOL,
     local::verify::TOOL,
     local::stray_logs::TOOL,
+    local::replica::TOOL,
     local::replay_journal::TOOL,
     local::takeover::TOOL,
     local::doctor::TOOL,

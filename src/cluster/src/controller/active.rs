@@ -1,6 +1,7 @@
 //! The state of the quorum's leader that is not in the log: broker sessions, unclean recovery and the times of
 //! periodic tasks.
 
+use super::DifferingLogs;
 use super::brokers::{crashes::CrashDetector, registration, sessions::Sessions};
 use super::draft::Draft;
 use super::partitions::elections;
@@ -27,6 +28,7 @@ pub struct ActiveController {
     sessions: Sessions,
     /// The server tells it of the brokers' connections.
     pub crashes: CrashDetector,
+    pub differing_logs: DifferingLogs,
     recovery: Recovery,
     last_tick: Instant,
     preferred_election: Periodic,
@@ -56,6 +58,7 @@ impl ActiveController {
         let response = Self {
             sessions: Sessions::new(image, config.session_timeout, now.mono),
             crashes: CrashDetector::default(),
+            differing_logs: DifferingLogs::default(),
             recovery: Recovery::default(),
             last_tick: now.mono,
             preferred_election: periodic(config.preferred_election_interval),
@@ -71,7 +74,7 @@ impl ActiveController {
     pub fn tick(&mut self, image: &MetadataImage, now: Now) -> Vec<MetadataRecord> {
         let gap = now.mono.since(std::mem::replace(&mut self.last_tick, now.mono));
         self.sessions.extend(gap.saturating_sub(TICK_GAP_MAX), now.mono);
-        let mut draft = Draft::new(image, self.config.node);
+        let mut draft = Draft::new(image, self.config.node).avoiding(&self.differing_logs);
         self.sessions.expire(&mut draft, now.mono);
         if gap > STALL_MIN {
             self.crashes.restart_waits();
@@ -108,7 +111,7 @@ impl ActiveController {
         let (expected, given) = (&self.config.cluster_id, &*request.cluster_id);
         let existing = image.broker(BrokerId(request.broker_id));
         let other = existing.filter(|broker| broker.incarnation_id != request.incarnation_id);
-        let mut draft = Draft::new(image, self.config.node);
+        let mut draft = Draft::new(image, self.config.node).avoiding(&self.differing_logs);
         let response = if given != expected {
             let text = format!("Expected cluster ID {expected}, but got cluster ID {given:?}");
             Err(Refusal::new(ErrorCode::InconsistentClusterId, text))
@@ -129,10 +132,11 @@ impl ActiveController {
         request: &BrokerHeartbeatRequest,
         now: Now,
     ) -> Decision<Result<BrokerHeartbeatResponse, ErrorCode>> {
-        let mut draft = Draft::new(image, self.config.node);
+        let mut draft = Draft::new(image, self.config.node).avoiding(&self.differing_logs);
         let mut response = self.sessions.heartbeat(&mut draft, request, now.mono);
         if let Ok(response) = &mut response {
             let broker = BrokerId(request.broker_id);
+            self.differing_logs.take_report(&mut draft, request);
             self.recovery.follow(draft.image(), now.mono);
             self.recovery.take_answers(broker, request.broker_epoch, &request.log_ends);
             self.recover(&mut draft, now.mono);
@@ -159,7 +163,7 @@ impl ActiveController {
     ) -> Decision<ElectLeadersResponse> {
         self.recovery.follow(image, now.mono);
         let best_log = |id| self.recovery.best_live(id, &self.sessions, now.mono);
-        elections::elect_leaders_by_logs(image, request, self.config.node, &best_log)
+        elections::elect_leaders_by_logs(image, request, self.config.node, &best_log, &self.differing_logs)
     }
 
     /// True while a live broker has not reported all its logs of partitions without a leader.

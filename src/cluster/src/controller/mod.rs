@@ -29,6 +29,7 @@ pub use configs::{AlterContext, Alteration, KeyChange, SET, alter_configs, apply
 pub use features::update_features;
 pub use partitions::alter_partition::{RAISE_LEADER_EPOCH, alter_partition, raise_leader_epoch};
 pub use partitions::balancing::apply_balancer_changes;
+pub use partitions::differing_logs::DifferingLogs;
 pub use partitions::directories::assign_replicas_to_dirs;
 pub use partitions::elections::elect_leaders;
 pub use partitions::reassignment::alter_partition_reassignments;

@@ -47,8 +47,6 @@ pub struct FollowerProgress {
     joining: bool,
     /// Fetches received before this time cannot add it to the ISR: they were sent before the replica went offline.
     joins_from: Instant,
-    /// While it lacks committed records: when its log end offset last changed.
-    progressed_at: Option<Instant>,
 }
 
 impl FollowerProgress {
@@ -64,7 +62,6 @@ impl FollowerProgress {
             previous_fetch: None,
             joining: false,
             joins_from: Instant(0),
-            progressed_at: None,
         }
     }
 }
@@ -215,8 +212,6 @@ impl Isr {
         follower.caught_up_at = caught_up_at.unwrap_or(follower.caught_up_at);
         let eligible = fetch.eligible && now >= follower.joins_from;
         follower.joining = eligible && (caught_up_at.is_some() || (follower.joining && in_flight.is_some()));
-        let progressed_at = follower.progressed_at.filter(|_| follower.log_end == fetch.offset).unwrap_or(now);
-        follower.progressed_at = (fetch.offset < high_watermark).then_some(progressed_at);
         (follower.log_end, follower.log_start) = (fetch.offset, fetch.log_start);
         follower.broker_epoch = fetch.broker_epoch;
         let has_all_committed = fetch.offset >= high_watermark.max(self.epoch_start);
@@ -255,18 +250,6 @@ impl Isr {
     /// True where any follower has fetched `within` this time.
     pub fn any_fetched(&self, within: Duration, now: Instant) -> bool {
         self.followers.iter().any(|follower| follower.fetched_at.is_some_and(|at| now.since(at) <= within))
-    }
-
-    /// The lowest log end offset among the followers that lack committed records and made progress `within` this time.
-    pub fn catching_up_from(&self, within: Duration, now: Instant) -> Option<Offset> {
-        let catching_up = self.followers.iter().filter(|it| it.progressed_at.is_some_and(|at| now.since(at) < within));
-        catching_up.map(|follower| follower.log_end).min()
-    }
-
-    /// After a restart in the same leader epoch, any follower outside the ISR may be catching up, from any offset.
-    pub fn assume_catching_up(&mut self, now: Instant) {
-        let lagging = self.followers.iter_mut().filter(|it| !self.committed.contains(&it.id));
-        lagging.for_each(|follower| follower.progressed_at = Some(now));
     }
 
     /// Stops waiting for followers that can no longer join. `eligible` is given the id and the broker epoch.

@@ -12,7 +12,7 @@ mod tests;
 mod throttled_replicas;
 mod under_replicated;
 
-pub use compaction::{LogCopy, is_within_delete_retention, tombstone_hold};
+pub use compaction::{assumed_compaction, reported_compaction};
 pub use fetch_session::{FetchPosition, FetchSession, NextFetch};
 pub use isr::{FollowerFetch, FollowerProgress, Isr, IsrChange};
 pub use pipeline::{FetchWindow, Generation, ReadCursor, ReadPosition};

@@ -84,17 +84,6 @@ fn the_high_watermark_waits_for_a_proposed_member_until_the_outcome_is_known() {
 }
 
 #[test]
-fn a_follower_is_catching_up_while_it_makes_progress_below_the_high_watermark() {
-    let mut isr = leader(&[1], 0);
-    let mut after = |id, offset, at| {
-        isr.record_fetch(fetch(id, offset), Offset(20), Offset(20), second(at));
-        isr.catching_up_from(LAG_MAX, second(at)).map(|offset| offset.0)
-    };
-    assert_eq!([after(2, 20, 1), after(3, 5, 1), after(3, 5, 30)], [None, Some(5), Some(5)]);
-    assert_eq!([after(3, 5, 31), after(3, 6, 32), after(2, 20, 62)], [None, Some(6), None]);
-}
-
-#[test]
 fn a_lagging_member_counts_until_the_controller_has_removed_it() {
     let mut isr = leader(&[1, 2], 0);
     isr.record_fetch(fetch(2, 10), Offset(10), Offset(0), second(1));
@@ -238,16 +227,6 @@ fn a_change_of_another_broker_visits_only_under_replicated_leaders() {
     assert_eq!(set.resolve(|id| Some(id.partition)), [2]);
     set.remove_topics([topic_id].into_iter());
     assert_eq!(set.resolve(|id| Some(id.partition)), [0; 0]);
-}
-
-#[test]
-fn a_restarted_leader_keeps_all_tombstones_until_the_lagging_followers_have_fetched() {
-    let mut isr = leader(&[1, 2], 0);
-    isr.assume_catching_up(second(0));
-    assert!(isr.catching_up_from(LAG_MAX, second(1)).is_some_and(|offset| offset <= Offset(0)));
-    assert_eq!(isr.catching_up_from(LAG_MAX, second(31)), None);
-    isr.record_fetch(fetch(3, 7), Offset(20), Offset(20), second(1));
-    assert_eq!(isr.catching_up_from(LAG_MAX, second(1)), Some(Offset(7)));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use corelog_base::services::ServiceKind;
 use corelog_cluster::health::{VoterView, Warning};
 use corelog_metadata::MetadataImage;
 use corelog_ring::runtime;
+use corelog_server::monitor::LogWarning;
 use corelog_server::monitor::{FaultRecord, RemoteFacts, Standing, StraySummary};
 use std::rc::Rc;
 
@@ -80,7 +81,9 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     let cluster = admin.cluster.latest();
     let (remote, failed_services) = (monitor.remote_storage(), monitor.failed_services());
     let strays = node.shared().stray_logs.summary(FAULTS_LISTED_MAX);
+    let log_warnings = node.shared().log_warnings.sample(FAULTS_LISTED_MAX);
     let has_problem = fault_count > 0
+        || !log_warnings.is_empty()
         || strays.with_missing_records > 0
         || !strays.dirs_over_limit.is_empty()
         || cluster.is_split_off()
@@ -100,6 +103,9 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         "failed_services": Vec::from_iter(failed_services.iter().map(service_json)),
         "warnings": Vec::from_iter(cluster.warnings.iter().map(warning_json)),
     });
+    if !log_warnings.is_empty() {
+        report["log_warnings"] = log_warnings.iter().map(log_warning_json).collect();
+    }
     if strays.count > 0 {
         report["stray_logs"] = strays_json(&strays);
     }
@@ -165,6 +171,10 @@ fn service_json((service, reason): &(ServiceKind, String)) -> serde_json::Value 
 
 fn fault_json(record: &FaultRecord) -> serde_json::Value {
     serde_json::json!({ "partition": record.name.to_string(), "fault": record.fault.name(), "cause": record.cause })
+}
+
+fn log_warning_json(warning: &LogWarning) -> serde_json::Value {
+    serde_json::json!({ "partition": warning.name.to_string(), "kind": warning.kind.name(), "cause": warning.cause })
 }
 
 fn warning_json(warning: &Warning) -> serde_json::Value {

@@ -1,5 +1,6 @@
 //! What stays of a batch (`Cleaner.cleanInto`, `Cleaner.shouldRetainRecord`). Pure.
 
+use super::expiry::Expiry;
 use super::map::OffsetMap;
 use super::transactions::{Marker, Transactions};
 use crate::format::txn_index::AbortedTxn;
@@ -42,8 +43,7 @@ pub struct Filter<'a> {
     pub now: TimestampMs,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
-    /// Tombstones and markers from this offset on do not expire.
-    pub tombstones_needed_from: Option<Offset>,
+    pub expiry: &'a Expiry,
 }
 
 /// Buffers that batches share.
@@ -103,7 +103,7 @@ impl Filter<'_> {
             transactions.on_data(header)
         };
         // A marker outlives its data by delete.retention.ms, counted from the round that found it without data.
-        let discard = may_go && (!control || self.has_expired(header));
+        let discard = may_go && (!control || self.expires(header, header.last_offset()));
         let stays_empty = self.is_last_of_producer(header) || header.next_offset() == self.round_end;
         let mut kept = Vec::new();
         if !discard {
@@ -141,17 +141,12 @@ impl Filter<'_> {
         }
         let Some(key) = record.key else { return false };
         let superseded = self.map.get(key).is_some_and(|last| offset < last);
-        let expired = record.value.is_none() && self.has_expired(header);
-        !superseded && !expired
+        !superseded && (record.value.is_some() || !self.expires(header, offset))
     }
 
-    fn has_expired(&self, header: &BatchHeader) -> bool {
-        horizon_of(header).is_some_and(|horizon| self.now >= horizon) && !self.is_needed(header.last_offset())
-    }
-
-    /// Whether a follower may still have to fetch a tombstone or marker at `offset`.
-    pub(super) fn is_needed(&self, offset: Offset) -> bool {
-        self.tombstones_needed_from.is_some_and(|from| offset >= from)
+    fn expires(&self, header: &BatchHeader, offset: Offset) -> bool {
+        let bytes = header.size().unwrap_or(0) as u64 / u64::from(header.count().unsigned_abs().max(1));
+        self.expiry.removes(offset, horizon_of(header), bytes.max(1))
     }
 
     /// The delete horizon of what stays: set once, when tombstones or a marker without data are first met. One that lies

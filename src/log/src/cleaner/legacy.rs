@@ -40,7 +40,8 @@ impl Filter<'_> {
         }
         let Some(key) = record.key else { return false };
         let superseded = self.map.get(key).is_some_and(|last| record.offset < last);
-        !superseded && (record.value.is_some() || keep_tombstones || self.is_needed(record.offset))
+        let horizon = (!keep_tombstones).then_some(self.now);
+        !superseded && (record.value.is_some() || !self.expiry.removes(record.offset, horizon, key.len() as u64))
     }
 }
 

@@ -6,6 +6,7 @@
 //! segment takes the place of old ones is [`super::replace`]. When and where rounds run is decided above, in `shard`.
 
 mod error;
+mod expiry;
 mod filter;
 mod groups;
 mod legacy;
@@ -21,7 +22,10 @@ mod times;
 mod transactions;
 
 pub use error::CleanError;
+pub use expiry::TombstoneHold;
+pub(crate) use filter::records_of;
 pub use filter::{LastRecord, last_records};
 pub use round::{Round, RoundPlan, RoundStats, RoundStep};
 pub use throttle::Throttle;
 pub use times::FileTimes;
+pub(crate) use transactions::Marker;

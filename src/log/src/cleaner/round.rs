@@ -3,6 +3,7 @@
 //! steps may pause between them, or give up.
 
 use super::error::CleanError;
+use super::expiry::{Expiry, TombstoneHold};
 use super::filter::{Filter, LastRecord, Scratch, records_of};
 use super::groups::group;
 use super::legacy::map_legacy;
@@ -39,8 +40,8 @@ pub struct RoundPlan {
     pub range: Cleanable,
     /// The last records of its producers.
     pub producers: HashMap<i64, LastRecord>,
-    /// Tombstones and transaction markers from this offset on stay, whatever their age.
-    pub tombstones_needed_from: Option<Offset>,
+    /// The default holds nothing.
+    pub hold: TombstoneHold,
     /// The wall clock.
     pub now: TimestampMs,
     /// Memory for the map (`log.cleaner.dedupe.buffer.size` of one cleaner).
@@ -70,6 +71,10 @@ pub struct RoundStats {
     pub records_after: u64,
     /// Records without a key that went.
     pub keyless: u64,
+    /// Bytes of the expired tombstones and markers that stayed.
+    pub held_bytes: u64,
+    /// The offset after the last one that went.
+    pub tombstones_removed_before: Offset,
 }
 
 /// What a step came to.
@@ -102,6 +107,7 @@ enum Phase {
 pub struct Round {
     plan: RoundPlan,
     map: OffsetMap,
+    expiry: Expiry,
     transactions: Transactions,
     /// Segments with a transaction index, ascending; `None` until it was looked for.
     indexed: Option<Vec<Offset>>,
@@ -124,6 +130,7 @@ impl Round {
         let dirty = plan.closed.iter().skip(begin).take_while(|s| s.base < range.end).cloned().collect();
         Self {
             phase: Phase::Mapping { left: dirty, source: None },
+            expiry: Expiry::new(plan.now, plan.hold),
             plan,
             map,
             transactions: Transactions::default(),
@@ -138,7 +145,8 @@ impl Round {
 
     /// What was done so far.
     pub fn stats(&self) -> RoundStats {
-        RoundStats { keys: self.map.keys(), ..self.stats }
+        let (held_bytes, tombstones_removed_before) = (self.expiry.held_bytes.get(), self.expiry.removed_before.get());
+        RoundStats { keys: self.map.keys(), held_bytes, tombstones_removed_before, ..self.stats }
     }
 
     /// Goes on for about `bytes` bytes.
@@ -269,7 +277,7 @@ impl Round {
             round_end: self.plan.range.end,
             now: self.plan.now,
             delete_retention_ms: self.plan.config.delete_retention_ms,
-            tombstones_needed_from: self.plan.tombstones_needed_from,
+            expiry: &self.expiry,
         };
         let (mut read, mut ended) = (0, false);
         self.kept.clear();

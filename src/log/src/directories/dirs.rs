@@ -33,6 +33,8 @@ pub struct Wanted {
     pub directory: Uuid,
     /// The settings.
     pub config: Arc<LogConfig>,
+    /// The partition has other replicas.
+    pub is_replicated: bool,
 }
 
 /// The log directories of this node.

@@ -12,6 +12,7 @@ use crate::core::{Log, Unsynced};
 use crate::format::files::{self, FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, segment_bases};
 use crate::format::intact::IntactBatches;
 use crate::format::names;
+use crate::gaps::{GAPS_FILE, GapHistory};
 use crate::recovery::loss::DAMAGE_MARKER;
 use crate::removal::stray::set_aside_log;
 use crate::removal::{Cause, Reason, disk};
@@ -37,6 +38,7 @@ pub struct LogFiles {
     start: Offset,
     end: Offset,
     generation: u64,
+    gaps: Option<Arc<GapHistory>>,
 }
 
 /// Says which disk has the problem.
@@ -252,7 +254,7 @@ impl LogCopy {
             .last()
             .filter(|offset| **offset > active)
             .map(|offset| FileKind::Snapshot.path(&log.dir, *offset));
-        let others = [LEADER_EPOCH_CHECKPOINT, DAMAGE_MARKER].map(|name| log.dir.join(name));
+        let others = [LEADER_EPOCH_CHECKPOINT, DAMAGE_MARKER, GAPS_FILE].map(|name| log.dir.join(name));
         newest.iter().chain(&others).try_for_each(|path| self.copy_file(path))?;
         Ok(fs::sync_dir(&self.path)?)
     }
@@ -289,12 +291,12 @@ impl LogCopy {
     }
 
     /// Deletes the copy, or keeps an unchecked one as a stray log. The next step begins a new one.
-    pub fn delete(&mut self, reason: Reason) -> io::Result<()> {
+    pub fn delete(&mut self) -> io::Result<()> {
         if self.is_unchecked {
             return self.set_aside();
         }
         (self.segments, self.open) = (None, None);
-        disk::delete_log(&self.path, reason)
+        disk::delete_log(&self.path, Reason::UnusedCopy)
     }
 
     /// Keeps the copy as a stray log. The next step begins a new one.
@@ -321,7 +323,14 @@ impl Log {
     /// What is written now.
     pub fn files(&self) -> LogFiles {
         let (dir, segments) = (self.dir.clone(), self.segment_sizes().collect());
-        LogFiles { dir, segments, start: self.start, end: self.written_offset(), generation: self.generation }
+        LogFiles {
+            dir,
+            segments,
+            start: self.start,
+            end: self.written_offset(),
+            generation: self.generation,
+            gaps: self.gaps.clone(),
+        }
     }
 
     /// False unless the log still is as `copied`. Otherwise no job starts and readers wait until [`Self::end_move`].
@@ -387,6 +396,7 @@ mod tests {
                 start,
                 end: start,
                 generation: 0,
+                gaps: None,
             };
             unfinished_copy(dir.path()).step(&log, CHUNK_BYTES).unwrap();
             assert_eq!(has_stray_log(dir.path()), is_kept, "{start}");
@@ -401,7 +411,7 @@ mod tests {
             if let Some(bytes) = compared {
                 copy.step(&log_of_six_records(source.path()).files(), bytes).unwrap();
             }
-            copy.delete(Reason::UnusedCopy).unwrap();
+            copy.delete().unwrap();
             assert_eq!(has_stray_log(target.path()), is_kept, "{compared:?}");
         }
     }

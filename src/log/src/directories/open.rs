@@ -9,7 +9,7 @@ use crate::format::files::{
 };
 use crate::journal::Marker;
 use crate::recovery::found::start_after_deletion;
-use crate::recovery::loss::Expected;
+use crate::recovery::loss::{Expected, confirmed_log_start};
 use crate::recovery::progress::Progress;
 use crate::recovery::recover::{Recovery, UnrecoveredLog};
 use crate::removal::stray::{Cause, set_aside_log};
@@ -207,11 +207,13 @@ impl LogDirs {
         }
     }
 
-    /// A crash during a deletion leaves the log's checkpoint entries behind. The next log of its name must not get them.
+    /// A crash during a deletion, and a move by hand, leave checkpoint entries behind. The next log of that name must not get them.
     fn forget_deleted(&self, known: &HashSet<&TopicPartition>) {
-        for dir in self.dirs() {
-            let mut deleted = dir.checkpointed_except(|name| known.contains(name));
-            deleted.retain(|name| self.place_of(name).is_none());
+        for (at, dir) in self.dirs().iter().enumerate() {
+            let is_double = |name: &TopicPartition| locked(&self.doubles).contains_key(name);
+            let deleted = dir.checkpointed_except(|name| {
+                self.place_of(name).map_or_else(|| known.contains(name), |place| place == at || is_double(name))
+            });
             deleted.iter().for_each(|name| dir.forget(name));
             if !deleted.is_empty()
                 && let Err(e) = dir.write_checkpoints()
@@ -266,6 +268,11 @@ impl LogDirs {
             }
             write_partition_metadata(&path, wanted.id.topic_id)?;
         }
+        let log_start = confirmed_log_start(&path, &log.found, &known, at_start && dir.was_clean());
+        if std::mem::replace(&mut known.log_start, log_start) != log_start {
+            dir.set_checkpoint(known.clone());
+            dir.write_checkpoints()?;
+        }
         let recovery =
             Recovery { clean: dir.was_clean(), recovery_point: known.recovery_point, log_start: known.log_start };
         if wanted.config.tiered.is_some() {
@@ -274,6 +281,7 @@ impl LogDirs {
         let bytes_to_check = log.bytes_to_check(recovery);
         let expected = Expected::of(&path, &log.found, &known, dir.was_clean(), &wanted.config);
         log.cleaned = dir.cleaned(&wanted.name);
+        log.is_only_copy = !wanted.is_replicated;
         if self.marks_damage.load(Ordering::Relaxed) {
             log.can_be_repaired = true;
             log.is_contiguous_after_recovery_point = dir.has_recovery_point(&wanted.name);
@@ -291,7 +299,7 @@ impl LogDirs {
             let dir = self.dirs().get(at).ok_or_else(|| io::Error::other("its log directory is offline"))?;
             let path = dir.path().join(wanted.name.to_string());
             let mut log = UnrecoveredLog::open(path.clone(), wanted.name.clone(), wanted.config.clone())?;
-            log.cleaned = dir.cleaned(&wanted.name);
+            (log.cleaned, log.is_only_copy) = (dir.cleaned(&wanted.name), !wanted.is_replicated);
             let of_this_topic = log.topic_id() == Some(wanted.id.topic_id);
             let recovery_point = dir.checkpoint(&wanted.name).recovery_point;
             let recovery = Recovery { clean: false, recovery_point, log_start: Offset::ZERO };

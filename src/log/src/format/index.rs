@@ -145,7 +145,7 @@ impl Index {
 }
 
 /// The last entry with a key <= `key` among whole entries in `bytes`, and whether it is the last of all.
-fn floor_in<E: Entry>(bytes: &[u8], key: E::Key, base: Offset) -> Option<(E, bool)> {
+pub(crate) fn floor_in<E: Entry>(bytes: &[u8], key: E::Key, base: Offset) -> Option<(E, bool)> {
     let entry = |i: usize| E::parse(&bytes[i * E::SIZE..(i + 1) * E::SIZE], base);
     let entries = bytes.len() / E::SIZE;
     let (mut low, mut high) = (0, entries);

@@ -4,6 +4,7 @@ pub mod aborted;
 pub(crate) mod hints;
 pub(crate) mod range;
 pub mod read;
+pub(crate) mod segment_time;
 pub mod timestamp;
 pub mod upload;
 pub(crate) mod walk;

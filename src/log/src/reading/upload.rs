@@ -7,6 +7,8 @@ use crate::format::index::{Entry, OffsetEntry, TimeEntry};
 use crate::format::scan::Scanner;
 use crate::format::snapshot;
 use crate::format::txn_index;
+use crate::reading::segment_time::SegmentTime;
+use crate::recovery::mend::build_indexes;
 use crate::recovery::rebuild::replay_producers;
 use crate::segment::{Segment, Tail, TxnIndexState};
 use corelog_base::{Offset, TimestampMs};
@@ -31,6 +33,7 @@ pub struct UploadSource {
     /// The local segments up to this one.
     segments: Vec<(Offset, Tail)>,
     largest_time: Option<TimestampMs>,
+    index_interval_bytes: u32,
     index_entries: (u32, u32),
     has_txn_index: bool,
 }
@@ -74,7 +77,8 @@ impl Log {
             epochs,
             dir: self.dir.clone(),
             segments: self.segments.range(..=index).map(|segment| (segment.base, segment.written)).collect(),
-            largest_time: segment.largest_time(),
+            largest_time: segment.largest_time().filter(|_| segment.is_age_confirmed),
+            index_interval_bytes: self.config.index_interval_bytes,
             index_entries: (segment.offset_index.entries_on_disk(), segment.time_index.entries_on_disk()),
             has_txn_index: segment.txn_index != TxnIndexState::Entries(0),
         })
@@ -111,12 +115,14 @@ impl UploadSource {
             io::Result::Ok(bytes)
         };
         let log = File::open(&path(FileKind::Log), OpenMode::Read)?;
-        let time_index = index(FileKind::TimeIndex, self.index_entries.1 as usize * TimeEntry::SIZE)?;
+        let mut time_index = index(FileKind::TimeIndex, self.index_entries.1 as usize * TimeEntry::SIZE)?;
+        let confirm = || SegmentTime::confirm(&self.dir, self.base, self.size).map(|time| time.latest());
+        let max_timestamp = self.largest_time.map_or_else(confirm, Ok)?;
         let last_entry = time_index.chunks_exact(TimeEntry::SIZE).last().map(|it| TimeEntry::parse(it, self.base));
-        let max_timestamp = match self.largest_time.or(last_entry.map(|it| it.timestamp).filter(|it| it.0 >= 0)) {
-            Some(timestamp) => timestamp,
-            None => TimestampMs(fs::mtime_ms(&path(FileKind::Log))?),
-        };
+        if last_entry.is_some_and(|entry| entry.timestamp != max_timestamp) {
+            time_index =
+                build_indexes(&self.dir, self.base, self.size, self.index_interval_bytes)?.time_index.tail().into();
+        }
         let txn_index = if self.has_txn_index { fs::read(&path(FileKind::TxnIndex))? } else { Vec::new() };
         if txn_index::decode(&txn_index, self.base).is_none() {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "its transaction index is malformed"));

@@ -2,6 +2,7 @@
 
 use crate::format::files::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX};
 use crate::format::scan::Scanner;
+use crate::gaps::GAPS_FILE;
 use crate::recovery::loss::DAMAGE_MARKER;
 use crate::removal::Reason;
 use crate::removal::disk;
@@ -40,6 +41,7 @@ pub struct Found {
     pub deleted_segments: BTreeMap<Offset, bool>,
     /// An earlier start found a segment missing.
     pub has_damage_marker: bool,
+    pub has_gaps_file: bool,
 }
 
 /// KRaft snapshots on their way out are the metadata log's to delete.
@@ -56,6 +58,7 @@ pub fn find(dir: &Path) -> io::Result<Found> {
         entries = list(dir)?;
     }
     found.has_damage_marker = entries.iter().any(|entry| entry.name == DAMAGE_MARKER);
+    found.has_gaps_file = entries.iter().any(|entry| entry.name == GAPS_FILE);
     let mut indexes = Vec::new();
     for entry in entries.into_iter().filter(|e| !e.is_dir) {
         match FileKind::parse(&entry.name) {

@@ -8,7 +8,7 @@ use crate::format::epochs::Epochs;
 use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, read_partition_metadata, restore_partition_metadata};
 use crate::recovery::found::{Found, FoundSegment};
 use crate::removal::disk;
-use crate::removal::stray::{Cause, set_aside_log};
+use crate::removal::stray::{Cause, StrayLog, set_aside_log};
 use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
@@ -65,12 +65,18 @@ impl Expected {
         let last_deleted = found.deleted_segments.range(..first).next_back().map(|(base, _)| base);
         // After DeleteRecords the log start offset can be inside the missing segment.
         let has_lost_first = found.orphaned_indexes.range(..first.min(known.log_start)).next_back() > last_deleted;
-        let may_start_later = config.compact || is_empty || last_deleted.is_some();
+        // Compaction leaves `.deleted` files too, and emptying a log clears its epochs.
+        let may_start_later = || {
+            (last_deleted.is_some() && !config.compact)
+                || (is_empty && first_epoch_start(path).is_none_or(|start| start >= first))
+        };
         // A tiered log starts before its first segment.
-        let knows_start = config.tiered.is_none() && (was_clean || has_lost_first || !may_start_later);
+        let knows_start = || config.tiered.is_none() && (was_clean || has_lost_first || !may_start_later());
         // Kafka leaves a log out of the checkpoint if it starts with its first segment, so the epochs have to confirm a zero.
+        let begins_with_epoch =
+            || first_epoch_start(path).is_some_and(|start| start == Offset::ZERO || (start < first && !config.delete));
         let lacks_start =
-            knows_start && first > known.log_start && (known.log_start > Offset::ZERO || has_epoch_at_zero(path));
+            first > known.log_start && knows_start() && (known.log_start > Offset::ZERO || begins_with_epoch());
         Self {
             end: if was_clean { known.end_reached() } else { Offset::ZERO },
             missing_segment: lacks_start.then_some(known.log_start).or(orphan),
@@ -107,10 +113,23 @@ pub fn mark_damaged(dir: &Path) -> io::Result<()> {
     File::open(&dir.join(DAMAGE_MARKER), OpenMode::Create).and_then(|_| fs::sync_dir(dir))
 }
 
-fn has_epoch_at_zero(path: &Path) -> bool {
-    let text = fs::read(&path.join(LEADER_EPOCH_CHECKPOINT)).unwrap_or_default();
-    Epochs::decode(&String::from_utf8_lossy(&text))
-        .is_some_and(|it| it.entries().first().is_some_and(|it| it.start == Offset::ZERO))
+fn first_epoch_start(path: &Path) -> Option<Offset> {
+    let text = fs::read(&path.join(LEADER_EPOCH_CHECKPOINT)).ok()?;
+    Epochs::decode(&String::from_utf8_lossy(&text))?.entries().first().map(|first| first.start)
+}
+
+/// The checkpointed log start offset, or an earlier one if nothing confirms it. No checksum covers it, and the other replicas would
+/// delete their records too. Raising it also cuts the leader epochs, which a clean shutdown writes. Blocking.
+pub(crate) fn confirmed_log_start(path: &Path, found: &Found, known: &CheckpointEntry, was_clean: bool) -> Offset {
+    let first = found.segments.keys().next().copied().filter(|first| was_clean && *first < known.log_start);
+    let Some(start) = first.and_then(|_| first_epoch_start(path)).filter(|start| *start < known.log_start) else {
+        return known.log_start;
+    };
+    tracing::warn!(
+        dir = %path.display(),
+        "ignoring the checkpointed log start offset {}: the log started at offset {start} when it was closed", known.log_start
+    );
+    start
 }
 
 impl Log {
@@ -159,6 +178,15 @@ impl LogDirs {
     /// The next start has nothing to repair. Blocking.
     pub fn unmark_damaged(&self, name: &TopicPartition) -> io::Result<()> {
         self.of_partition(name).map_or(Ok(()), |dir| disk::delete_auxiliary(&log_path(dir, name).join(DAMAGE_MARKER)))
+    }
+
+    /// Whether a second copy of the log fits beside those of the rebuilds under way, and leaves room for the other logs. Blocking.
+    pub fn has_room_to_rebuild(&self, name: &TopicPartition) -> io::Result<bool> {
+        let Some(dir) = self.of_partition(name) else { return Ok(true) };
+        let rebuilds = StrayLog::list(dir.path())?.into_iter().filter(|stray| stray.cause == Cause::Rebuild);
+        let bytes = |name: &TopicPartition| disk::log_bytes(&log_path(dir, name)).unwrap_or(0);
+        let pending: u64 = rebuilds.map(|stray| stray.bytes.saturating_sub(bytes(&stray.partition))).sum();
+        Ok(bytes(name) + pending <= fs::free_and_total_bytes(dir.path())?.0 / 4 * 3)
     }
 
     /// Renames a closed log to `-stray`, so that the next open creates an empty one. Returns the new path. Blocking.

@@ -126,14 +126,7 @@ impl Mending {
     /// # Errors
     /// `InvalidData` where the segment itself is damaged: nothing is changed. Else of the file system.
     pub fn run(&self) -> io::Result<Mended> {
-        let file = File::open(&FileKind::Log.path(&self.dir, self.base), OpenMode::Read)?;
-        let mut segment = Segment::new(self.base, TimestampMs::NONE);
-        let mut scanner = Scanner::new(file, 0, u64::from(self.size), false);
-        while let Some(batch) = scanner.next()? {
-            let batch = batch.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why.to_string()))?;
-            segment.batch_written(&batch.meta, self.interval);
-        }
-        segment.finish_time_index();
+        let segment = build_indexes(&self.dir, self.base, self.size, self.interval)?;
         let (offsets, times) = (&segment.offset_index, &segment.time_index);
         fs::write_atomic(&FileKind::OffsetIndex.path(&self.dir, self.base), offsets.tail())?;
         fs::write_atomic(&FileKind::TimeIndex.path(&self.dir, self.base), times.tail())?;
@@ -148,4 +141,16 @@ impl Mending {
         disk::delete_auxiliary(&FileKind::OffsetIndex.path(&self.dir, self.base))?;
         disk::delete_auxiliary(&FileKind::TimeIndex.path(&self.dir, self.base))
     }
+}
+
+/// A closed segment with its indexes in memory. `InvalidData` if a batch header is damaged. Blocking.
+pub(crate) fn build_indexes(dir: &Path, base: Offset, size: u32, interval: u32) -> io::Result<Segment> {
+    let mut segment = Segment::new(base, TimestampMs::NONE);
+    let mut scanner = Scanner::new(File::open(&segment.path(dir), OpenMode::Read)?, 0, size.into(), false);
+    while let Some(batch) = scanner.next()? {
+        let batch = batch.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why.to_string()))?;
+        segment.batch_written(&batch.meta, interval);
+    }
+    segment.finish_time_index();
+    Ok(segment)
 }

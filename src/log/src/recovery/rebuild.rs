@@ -1,7 +1,6 @@
 //! Rebuilding what a segment's data determines: its end, its indexes, the epochs, the producers. Blocking.
 
 use crate::appending::append::replay_producer;
-use crate::config::LogConfig;
 use crate::format::epochs::Epochs;
 use crate::format::files::FileKind;
 use crate::format::index::{Entry, Index, OffsetEntry, TimeEntry};
@@ -9,7 +8,7 @@ use crate::format::scan::{Scanned, Scanner, Unsound};
 use crate::format::snapshot;
 use crate::producers::Producers;
 use crate::recovery::found::FoundSegment;
-use crate::removal::disk;
+use crate::recovery::recover::UnrecoveredLog;
 use crate::segment::{Segment, TxnIndexState};
 use corelog_base::{LeaderEpoch, Offset, TimestampMs};
 use corelog_record::BatchHeader;
@@ -70,6 +69,7 @@ pub(crate) fn load_active(
     if found.txn_index.is_some() {
         segment.txn_index = TxnIndexState::AsFound;
     }
+    segment.is_age_confirmed = false;
     segment.written = segment.written.found(found.size as u32, next, entries, max);
     segment.written.first_timestamp = timestamp_at_start.map_or_else(|| first_timestamp(&file, found.size), Ok)?;
     segment.offset_index = Index::on_disk(entries.0);
@@ -126,6 +126,10 @@ struct Order<'a> {
     /// Gaps before batches, and batches that lack records.
     compaction_traces: usize,
     latest: Option<LeaderEpoch>,
+    /// The last two batches had the latest epoch.
+    is_latest_confirmed: bool,
+    /// A batch stays whatever its epoch.
+    is_only_copy: bool,
     /// Where the latest epoch was first met in this scan, if the epoch file did not know it.
     raised_at: Option<(u64, Offset)>,
     epochs: &'a mut Epochs,
@@ -142,17 +146,25 @@ pub(crate) struct Checked {
 /// Goes through a whole segment, given by base offset and size, and checks checksums, order and epochs. Its file stays as it is.
 /// `is_end_known` says whether anything confirms that the segment reaches an offset.
 pub(crate) fn check_segment(
-    dir: &Path,
+    UnrecoveredLog { dir, config, is_only_copy, .. }: &UnrecoveredLog,
     (base, size): (Offset, u64),
-    config: &LogConfig,
     epochs: &mut Epochs,
     is_end_known: &dyn Fn(Offset) -> bool,
     now: TimestampMs,
     checked: &dyn Fn(u64) -> io::Result<()>,
 ) -> io::Result<Checked> {
     let file = File::open(&FileKind::Log.path(dir, base), OpenMode::ReadWrite)?;
-    let mut order =
-        Order { next: base, base, jumped: None, compaction_traces: 0, latest: None, raised_at: None, epochs };
+    let mut order = Order {
+        next: base,
+        base,
+        jumped: None,
+        compaction_traces: 0,
+        latest: None,
+        is_latest_confirmed: false,
+        is_only_copy: *is_only_copy,
+        raised_at: None,
+        epochs,
+    };
     let mut scanner = Scanner::new(file.clone(), 0, size, true);
     let created = TimestampMs(fs::mtime_ms(&FileKind::Log.path(dir, base))?).min(now);
     let mut segment = Segment::new(base, created);
@@ -165,6 +177,7 @@ pub(crate) fn check_segment(
             tracing::warn!(dir = %dir.display(), "leader-epoch-checkpoint is wrong at offset {}; correcting it", batch.meta.base);
             refuted = order.epochs.clone();
             order.epochs.note(epoch, batch.meta.base);
+            (order.latest, order.raised_at) = (Some(epoch), None);
         }
         let judged = scanned.and_then(|batch| {
             order.judge(batch.meta.base, batch.meta.last, batch.header.as_ref(), batch.position).map(|()| batch)
@@ -187,7 +200,9 @@ pub(crate) fn check_segment(
     }
     // The checksum covers neither offset nor epoch, so an earlier batch may be the wrong one.
     let culprit = match why {
-        Some(EPOCH_FELL) => order.raised_at.inspect(|(_, offset)| _ = order.epochs.truncate_from_end(*offset)),
+        Some(EPOCH_FELL) if !order.is_latest_confirmed => {
+            order.raised_at.inspect(|(_, offset)| _ = order.epochs.truncate_from_end(*offset))
+        }
         Some(OFFSET_RAISED) => order.jumped.inspect(|_| order.compaction_traces -= 1),
         _ => None,
     };
@@ -199,10 +214,8 @@ pub(crate) fn check_segment(
         order.epochs.note(later.epoch, later.start);
     }
     segment.finish_time_index();
-    if markers {
+    if markers || fs::exists(&FileKind::TxnIndex.path(dir, base)) {
         segment.txn_index = TxnIndexState::Stale;
-    } else {
-        disk::delete_auxiliary(&FileKind::TxnIndex.path(dir, base))?;
     }
     let end = u64::from(segment.written.size);
     if why.is_some() && begins_and_ends_with_zeros(&file, end, size)? {
@@ -237,6 +250,7 @@ fn walk(file: &File, mut segment: Segment, upto: u64, interval: u32) -> io::Resu
 const ZEROS_SEEN: u64 = 4096;
 
 const EPOCH_FELL: Unsound = Unsound::OutOfOrder("the leader epoch is lower than that of the previous batch");
+pub(super) const OFFSET_OVERFLOW: Unsound = Unsound::OutOfOrder("the batch's offset does not fit the segment");
 const OFFSET_RAISED: Unsound = Unsound::OutOfOrder("the batch's base offset is too high");
 
 impl Order<'_> {
@@ -260,13 +274,14 @@ impl Order<'_> {
             return Err(Unsound::OutOfOrder("the batch's offsets do not follow the previous batch"));
         }
         if last.since(self.base) > i64::from(i32::MAX) {
-            return Err(Unsound::OutOfOrder("the batch's offset does not fit the segment"));
+            return Err(OFFSET_OVERFLOW);
         }
         // Without an epoch are old formats, and what was written before there were any.
         if let Some(epoch) = header.map(BatchHeader::leader_epoch) {
             let known = self.latest.is_some() || self.epochs.epoch_at(base).is_some();
             if known || epoch != LeaderEpoch::UNKNOWN {
-                self.judge_epoch(base, epoch, position)?;
+                self.judge_epoch(base, epoch, position)
+                    .or_else(|why| if self.is_only_copy { Ok(()) } else { Err(why) })?;
             }
         }
         // An entry of an old format names its last offset alone.
@@ -284,14 +299,15 @@ impl Order<'_> {
     }
 
     /// The batch's epoch, if the next batch contradicts the checkpoint too. No checksum covers either side, so two batches
-    /// outweigh the file.
+    /// outweigh the file. Epochs really fall where an operator has put old segments into a new topic.
     fn refutes_checkpoint(&self, batch: &Scanned<'_>, file: &File, size: u64) -> io::Result<Option<LeaderEpoch>> {
         let contradicting = |batch: &Scanned<'_>| {
             let epoch = batch.header.as_ref()?.leader_epoch();
-            self.contradicts_checkpoint(batch.meta.base, epoch).then_some(epoch)
+            (self.contradicts_checkpoint(batch.meta.base, epoch) || Some(epoch) < self.latest).then_some(epoch)
         };
+        let lowest = self.latest.filter(|_| !self.is_latest_confirmed && !self.is_only_copy);
         let expected =
-            self.latest.unwrap_or(LeaderEpoch(0))..=self.epochs.latest().map_or(LeaderEpoch::UNKNOWN, |it| it.epoch);
+            lowest.unwrap_or(LeaderEpoch(0))..=self.epochs.latest().map_or(LeaderEpoch::UNKNOWN, |it| it.epoch);
         let Some(epoch) = contradicting(batch).filter(|it| expected.contains(it) && batch.meta.base >= self.next)
         else {
             return Ok(None);
@@ -312,7 +328,7 @@ impl Order<'_> {
         } else if self.contradicts_checkpoint(base, epoch) {
             return Err(Unsound::OutOfOrder("the batch's leader epoch does not match leader-epoch-checkpoint"));
         }
-        self.latest = Some(epoch);
+        self.is_latest_confirmed = self.latest.replace(epoch) == Some(epoch);
         Ok(())
     }
 }

@@ -7,14 +7,16 @@ use crate::core::{Log, Unsynced};
 use crate::directories::health::DirHealth;
 use crate::format::epochs::{EpochEnd, Epochs};
 use crate::format::files::{self, FileKind, LEADER_EPOCH_CHECKPOINT};
+use crate::gaps::GapHistory;
 use crate::reading::hints::Hints;
 use crate::recovery::found::{Found, find};
 use crate::recovery::mend::Suspects;
 use crate::recovery::rebuild::{read_epochs, replay_producers, restore_first_epochs};
 use crate::recovery::segments::load_segments;
 use crate::recovery::txn_rebuild;
-use crate::removal::Reason;
 use crate::removal::disk;
+use crate::removal::stray::Remover;
+use crate::removal::{Cause, Disposal, Reason};
 use crate::segment::Segment;
 use corelog_base::{Now, Offset, TopicPartition, Uuid};
 use corelog_ring::file::{File, OpenMode};
@@ -38,6 +40,8 @@ pub struct UnrecoveredLog {
     pub(crate) is_contiguous_after_recovery_point: bool,
     /// A member's log, whose holes a repair fills.
     pub(crate) can_be_repaired: bool,
+    /// No other replica could replace a batch whose leader epoch looks wrong.
+    pub(crate) is_only_copy: bool,
     created: bool,
 }
 
@@ -67,6 +71,7 @@ impl UnrecoveredLog {
             cleaned: None,
             is_contiguous_after_recovery_point: false,
             can_be_repaired: false,
+            is_only_copy: false,
             created,
         })
     }
@@ -121,13 +126,7 @@ impl UnrecoveredLog {
         // The records before a tiered log's first segment are in the remote tier.
         let mut start = recovery.log_start.max(if self.config.tiered.is_some() { Offset::ZERO } else { first_base });
         if segments.back().is_some_and(|s| s.written.next < start) {
-            tracing::warn!(
-                topic = %self.partition.topic, partition = %self.partition,
-                "the log ends before its log start offset {start}; starting an empty log at that offset"
-            );
-            for segment in segments.drain(..) {
-                disk::delete_segment(&self.dir, segment.base, Reason::BelowLogStart(start))?;
-            }
+            start = self.remove_all_before(start, std::mem::take(&mut segments), recovery)?;
             epochs.clear();
         }
         if segments.is_empty() {
@@ -159,7 +158,10 @@ impl UnrecoveredLog {
         let never_flushed = recovery.recovery_point == Offset::ZERO && (end == Offset::ZERO || !recovery.clean);
         let flushed = if recovery.clean { end } else { recovery.recovery_point.max(first_base).clamp(start, end) };
         let active = segments.back().map_or_else(|| Segment::new(start, now.wall), Segment::clone);
+        let gaps = if self.found.has_gaps_file { GapHistory::read(&self.dir)? } else { GapHistory::default() };
         let mut log = Log {
+            gaps: gaps.with_checkpoint(self.cleaned.filter(|cleaned| *cleaned > start).min(Some(end))).shared(),
+            is_writing_gaps: false,
             partition: self.partition,
             dir: self.dir.into(),
             config: self.config,
@@ -194,6 +196,22 @@ impl UnrecoveredLog {
         log.check_invariants();
         log.flush_recovered()?;
         Ok(log)
+    }
+
+    /// For a log that ends before its log start offset, as after a power cut. Returns where the empty log begins.
+    fn remove_all_before(&self, start: Offset, segments: VecDeque<Segment>, recovery: Recovery) -> io::Result<Offset> {
+        // The recovery point rises with the log start offset. The metadata log's start comes from its snapshot.
+        let is_confirmed = recovery.recovery_point >= start || !(self.can_be_repaired || self.is_only_copy);
+        let disposal =
+            if is_confirmed { Disposal::Delete(Reason::BelowLogStart(start)) } else { Disposal::Keep(Cause::Unknown) };
+        // Other replicas would follow a wrong start.
+        let new_start = if is_confirmed || self.is_only_copy { start } else { Offset::ZERO };
+        tracing::warn!(
+            topic = %self.partition.topic, partition = %self.partition,
+            "the log ends before its log start offset {start}; starting an empty log at offset {new_start}"
+        );
+        let mut remover = Remover::new(&self.dir, &self.partition, disposal);
+        segments.iter().try_for_each(|segment| remover.remove_segment(segment.base)).map(|()| new_start)
     }
 
     /// Deletes the producer snapshots that no start would use; gives the others, ascending.

@@ -10,7 +10,6 @@ use crate::core::Log;
 use crate::format::epochs::Epochs;
 use crate::format::files::{FileKind, offsets_of};
 use crate::format::intact::IntactBatches;
-use crate::format::txn_index;
 use crate::reading::walk::place_of;
 use crate::removal::replace::{ClosedSegment, Replacement, remove_cleaned};
 use crate::removal::stray::Remover;
@@ -34,6 +33,12 @@ pub struct Hole {
     pub offsets: Range<Offset>,
     /// The positions of the damaged bytes, if there are any.
     bytes: Range<u64>,
+}
+
+impl Hole {
+    pub fn damaged_bytes(&self) -> u64 {
+        self.bytes.end - self.bytes.start
+    }
 }
 
 /// One segment under repair. It borrows nothing of the log.
@@ -65,8 +70,9 @@ pub struct SegmentRepair {
 pub struct Filling {
     pub len: usize,
     pub offsets: Range<Offset>,
-    /// Compaction has removed records from one of them.
+    /// Compaction has removed records from them or between them.
     pub lacks_records: bool,
+    pub has_transactions: bool,
 }
 
 impl Log {
@@ -142,10 +148,12 @@ impl SegmentRepair {
         Ok(())
     }
 
-    /// For another replica's repair: the first intact batches that end after `offset`, about `max_bytes` of them.
-    pub fn read_intact(mut self, offset: Offset, max_bytes: usize) -> io::Result<Vec<u8>> {
+    /// For another replica's repair: the first intact batches that end after `offset`, about `max_bytes` of them. Also says
+    /// whether the segment is damaged.
+    pub fn read_intact(mut self, offset: Offset, max_bytes: usize) -> io::Result<(Vec<u8>, bool)> {
         self.open_batches()?;
-        let (Some(mut batches), mut bytes) = (self.batches, Vec::new()) else { return Ok(Vec::new()) };
+        let is_short = self.len()? < self.segment.written.size.into();
+        let (Some(mut batches), mut bytes) = (self.batches, Vec::new()) else { return Ok((Vec::new(), is_short)) };
         while bytes.len() < max_bytes
             && let Some(batch) = batches.next_batch()?
         {
@@ -153,7 +161,13 @@ impl SegmentRepair {
                 bytes.extend(batches.read(&batch)?);
             }
         }
-        Ok(bytes)
+        Ok((bytes, is_short || batches.last_damage().is_some()))
+    }
+
+    /// Fails as a full disk does, unless the new segment leaves room for the other logs.
+    pub fn check_room(&mut self) -> io::Result<()> {
+        let fits = u64::from(self.segment.written.size) <= fs::free_and_total_bytes(&self.dir)?.0 / 4 * 3;
+        if fits { Ok(()) } else { Err(corelog_ring::errno::disk_full()) }
     }
 
     /// One step of the search for holes. True at its end.
@@ -196,14 +210,7 @@ impl SegmentRepair {
         ];
         let aborted = if let TxnIndexState::Entries(entries) = segment.txn_index { entries as usize } else { 1 };
         Ok(sizes.into_iter().all(|(kind, size)| fs::len(&path(kind)).unwrap_or(0) >= size.into())
-            && self.old_aborted()?.len() >= aborted)
-    }
-
-    fn old_aborted(&self) -> io::Result<Vec<txn_index::AbortedTxn>> {
-        match txn_index::read(&FileKind::TxnIndex.path(&self.dir, self.segment.base), self.segment.base) {
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Vec::new()),
-            read => read,
-        }
+            && txn_rebuild::read_or_empty(&self.dir, self.segment.base)?.len() >= aborted)
     }
 
     /// One step of copying the intact batches up to `hole`, or to the end. True when they are copied.
@@ -226,8 +233,9 @@ impl SegmentRepair {
     }
 
     /// The intact, consecutive batches at the start of `records` that lie in `wanted`. A batch that this log's leader epochs
-    /// admit is the one that this log had. `None` where the first is not such a batch. Pure.
-    pub fn filling(&self, records: &[u8], wanted: &Range<Offset>) -> Option<Filling> {
+    /// admit is the one that this log had. `None` where the first is not such a batch. Gaps up to `compacted_before` do not
+    /// end them. Pure.
+    pub fn filling(&self, records: &[u8], wanted: &Range<Offset>, compacted_before: Offset) -> Option<Filling> {
         let mut filling: Option<Filling> = None;
         loop {
             let (len, next) = filling.as_ref().map_or((0, wanted.start), |it| (it.len, it.offsets.end));
@@ -238,17 +246,27 @@ impl SegmentRepair {
                 BatchView::parse(&records[len..]).ok().filter(|_| !is_legacy(&records[len..])).map(|it| *it.header());
             let base = header.map_or(next, |_| place.base);
             // DeleteRecords may have put the log start offset inside the batch.
-            let follows = if len == 0 { base >= next || next == self.offsets.start } else { base == next };
+            let follows = if len == 0 {
+                base >= next || next == self.offsets.start
+            } else {
+                (next..=next.max(compacted_before)).contains(&base)
+            };
             if !follows
                 || !(next..wanted.end).contains(&place.last)
                 || header.is_some_and(|header| !self.epochs.admits(header.leader_epoch(), place.last))
             {
                 break;
             }
-            let filling =
-                filling.get_or_insert(Filling { len: 0, offsets: base.max(next)..next, lacks_records: false });
+            let filling = filling.get_or_insert(Filling {
+                len: 0,
+                offsets: base.max(next)..next,
+                lacks_records: false,
+                has_transactions: false,
+            });
             (filling.len, filling.offsets.end) = (len + place.size as usize, place.last.plus(1));
-            filling.lacks_records |= header.is_some_and(|header| header.count() <= header.last_offset_delta());
+            filling.has_transactions |= header.is_some_and(|header| header.is_transactional());
+            filling.lacks_records |=
+                (len > 0 && base > next) || header.is_some_and(|header| header.count() <= header.last_offset_delta());
         }
         filling
     }
@@ -289,7 +307,7 @@ impl SegmentRepair {
         let (mut output, base) = self.take_output(self.segment.base)?;
         let snapshots = offsets_of(&self.dir, FileKind::Snapshot)?;
         // The old entries know of batches that may be gone.
-        let mut aborted = self.old_aborted()?;
+        let mut aborted = txn_rebuild::read_or_empty(&self.dir, self.segment.base)?;
         aborted.extend(txn_rebuild::aborted_in(output.scan(), &self.dir, earlier, &snapshots, base)?);
         aborted.sort_by_key(|txn| (txn.last, txn.first));
         aborted.dedup_by_key(|txn| txn.last);

@@ -5,15 +5,19 @@
 
 use super::found::FoundSegment;
 use super::loss::{create_placeholder, mark_damaged};
-use super::rebuild::{Checked, Cut, check_segment, lacks_end, load_active};
+use super::rebuild::{Checked, Cut, OFFSET_OVERFLOW, check_segment, lacks_end, load_active};
 use super::recover::{Recovery, UnrecoveredLog};
+use super::txn_rebuild;
 use crate::appending::write::write_index_tails;
+use crate::backup::unshare;
 use crate::format::epochs::Epochs;
 use crate::format::files::{CLEANED_SUFFIX, FileKind, copy_bytes};
+use crate::format::index::{Index, OffsetEntry, TimeEntry};
 use crate::format::intact::{IntactBatch, IntactBatches};
 use crate::format::scan::Unsound;
+use crate::format::txn_index;
 use crate::removal::replace::with_suffix;
-use crate::removal::stray::Remover;
+use crate::removal::stray::{Remover, parts_that_fit};
 use crate::removal::{Cause, Disposal, Reason, disk};
 use crate::segment::{Segment, TxnIndexState};
 use corelog_base::{Offset, TimestampMs};
@@ -34,6 +38,8 @@ struct Loader<'a> {
     rest: BTreeMap<Offset, FoundSegment>,
     kept: Remover<'a>,
     splits: usize,
+    /// The gap before this segment was inside the previous one.
+    last_overflow: Option<Offset>,
 }
 
 /// Returns the segments, and whether flushed records are missing between them.
@@ -45,7 +51,7 @@ pub(super) fn load_segments(
     progress: &dyn Fn(u64) -> io::Result<()>,
 ) -> io::Result<(VecDeque<Segment>, bool)> {
     let kept = Remover::new(&log.dir, &log.partition, Disposal::Keep(Cause::Damage));
-    let mut loader = Loader { log, recovery, rest: log.found.segments.clone(), kept, splits: 0 };
+    let mut loader = Loader { log, recovery, rest: log.found.segments.clone(), kept, splits: 0, last_overflow: None };
     // Most logs have one segment, and the first push would reserve four.
     let mut segments = VecDeque::with_capacity(loader.rest.len().max(1));
     // `gap_after` counts the segments before the first gap that compaction does not explain.
@@ -64,11 +70,11 @@ pub(super) fn load_segments(
             continue;
         }
         let is_end_known = |end| is_compacted || end <= loader.next_base().unwrap_or(recovery.recovery_point);
-        let mut checked =
-            check_segment(&log.dir, (base, found.size), &log.config, epochs, &is_end_known, now, progress)?;
+        let mut checked = check_segment(log, (base, found.size), epochs, &is_end_known, now, progress)?;
+        loader.split_at_overflow(&mut checked)?;
         let disposal = checked.cut.as_ref().map(|cut| loader.prepare_cut(&checked, cut)).transpose()?;
         let end = checked.segment.written.next;
-        let has_gap = loader.next_base().is_some_and(|next| next > end);
+        let has_gap = loader.next_base().is_some_and(|next| next > end && Some(next) != loader.last_overflow);
         let is_gap_flushed = has_gap && !recovery.is_unflushed(loader.next_base());
         let is_hole = is_gap_flushed && (is_short || checked.cut.is_some());
         // The cut and the new indexes remove the evidence of the hole, so it is recorded first.
@@ -80,7 +86,7 @@ pub(super) fn load_segments(
             }
         }
         disposal.map_or(Ok(()), |disposal| loader.cut(&checked.segment, disposal))?;
-        write_index_tails(&mut checked.segment, &log.dir)?;
+        loader.write_indexes(&mut checked.segment, segments.make_contiguous(), has_hole || is_hole)?;
         last_gap_after = last_gap_after.filter(|_| checked.segment.written.size == 0);
         segments.push_back(checked.segment);
         // Compaction works from the start of a log, so its traces explain all earlier gaps.
@@ -133,6 +139,57 @@ impl Loader<'_> {
         }
     }
 
+    /// The next start trusts a flushed segment that has an offset index, so that is written last, after the others are durable.
+    fn write_indexes(&self, segment: &mut Segment, before: &[Segment], has_hole: bool) -> io::Result<()> {
+        let (dir, next) = (&self.log.dir, self.next_base());
+        let is_flushed = !self.recovery.is_unflushed(next);
+        let is_trusted_next_time = !self.recovery.must_check(next);
+        if is_trusted_next_time {
+            disk::delete_auxiliary(&FileKind::OffsetIndex.path(dir, segment.base))?;
+        }
+        if segment.txn_index == TxnIndexState::Stale {
+            // An empty segment may stand for the hole.
+            let next = self.rest.iter().find(|(_, found)| found.size > 0).map(|(base, _)| *base).or(next);
+            let may_lack_markers = has_hole || self.log.found.has_damage_marker || next > Some(segment.written.next);
+            let flushed_before = is_flushed.then(|| next.filter(|_| may_lack_markers).unwrap_or_default());
+            txn_rebuild::rebuild(
+                dir,
+                segment,
+                before,
+                &Vec::from_iter(self.log.found.snapshots.iter().copied()),
+                flushed_before,
+            )?;
+        }
+        if !is_trusted_next_time {
+            return write_index_tails(segment, dir);
+        }
+        fs::write_atomic(&FileKind::TimeIndex.path(dir, segment.base), segment.time_index.tail())?;
+        fs::write_atomic(&FileKind::OffsetIndex.path(dir, segment.base), segment.offset_index.tail())?;
+        segment.time_index = Index::on_disk(segment.time_index.entries::<TimeEntry>());
+        segment.offset_index = Index::on_disk(segment.offset_index.entries::<OffsetEntry>());
+        Ok(())
+    }
+
+    /// Old versions of Apache Kafka compacted more offsets into a segment than its index can name. A wrong bit looks the same, so
+    /// the next batch, the next segment or the recovery point has to confirm the offset.
+    fn split_at_overflow(&mut self, checked: &mut Checked) -> io::Result<()> {
+        let (Some(Cut { why: OFFSET_OVERFLOW, .. }), segment) = (&checked.cut, &checked.segment) else { return Ok(()) };
+        let (file, position) =
+            (File::open(&segment.path(&self.log.dir), OpenMode::Read)?, u64::from(segment.written.size));
+        let end = self.next_base().or(Some(Offset(i64::MAX)));
+        let mut rest = IntactBatches::new(file.clone(), position..file.len()?, segment.written.next, end);
+        if let Some(first) =
+            rest.next_batch()?.filter(|it| it.bytes.start == position && it.offsets.start > segment.base)
+            && (first.offsets.end <= self.next_base().unwrap_or(self.recovery.recovery_point)
+                || rest.next_batch()?.is_some())
+        {
+            self.split(segment.base, &first)?;
+            (checked.cut, checked.looks_compacted) = (None, true);
+            self.last_overflow = Some(first.offsets.start);
+        }
+        Ok(())
+    }
+
     /// Ends a segment before its first damaged batch.
     fn cut(&mut self, segment: &Segment, disposal: Disposal) -> io::Result<()> {
         let remover = match disposal {
@@ -156,18 +213,18 @@ impl Loader<'_> {
             Unsound::Torn | Unsound::Corrupt(_) => first.is_none() && !is_flushed(offset.plus(1)),
             Unsound::OutOfOrder(_) => false,
         };
-        // A hole could hide the end of a transaction, and aborted records would pass for committed.
-        let may_split = !has_transactions && self.splits < SPLITS_MAX;
-        if let Some(first) = first.filter(|it| may_split && it.offsets.start > offset && is_flushed(it.offsets.start))
-            && !has_transactional_batch(first.clone(), later)?
+        // A hole could hide the end of a transaction. Only a flushed, closed segment has an index and a snapshot that tell.
+        let is_closed = self.next_base().is_some_and(is_flushed);
+        if let Some(first) =
+            first.filter(|it| self.splits < SPLITS_MAX && it.offsets.start > offset && is_flushed(it.offsets.start))
+            && (is_closed || !(*has_transactions || has_transactional_batch(first.clone(), later)?))
         {
             tracing::error!(
                 target: LOGGER, topic = %partition.topic, %partition,
                 "the flushed records from offset {offset} to {} in segment {base} are damaged: {why}", first.offsets.start
             );
-            self.kept.keep_bytes(&file, position..first.bytes.start, offset)?;
-            self.split(&file, base, &first)?;
-            return Ok(Disposal::Delete(Reason::Copied));
+            self.split(base, &first)?;
+            return Ok(Disposal::Keep(Cause::Damage));
         }
         if is_torn && *why == Unsound::Zeros {
             tracing::info!(
@@ -183,20 +240,34 @@ impl Loader<'_> {
         Ok(if is_torn { Disposal::Delete(Reason::TornEnd) } else { Disposal::Keep(Cause::Damage) })
     }
 
-    /// Copies segment `base` from `first` on to a new segment, which is loaded next.
-    fn split(&mut self, file: &File, base: Offset, first: &IntactBatch) -> io::Result<()> {
-        let (dir, end) = (&self.log.dir, file.len()?);
-        let path = FileKind::Log.path(dir, first.offsets.start);
-        let temporary = with_suffix(path.clone(), CLEANED_SUFFIX);
-        let copied = copy_bytes(file, first.bytes.start..end, &File::open(&temporary, OpenMode::CreateNew)?);
-        copied.inspect_err(|_| _ = disk::delete_auxiliary(&temporary))?;
+    /// Moves segment `base` from `first` on to new segments, which are loaded next.
+    fn split(&mut self, base: Offset, first: &IntactBatch) -> io::Result<()> {
+        let (dir, old) = (&self.log.dir, FileKind::Log.path(&self.log.dir, base));
+        unshare(&old)?;
+        let (file, mut aborted) = (File::open(&old, OpenMode::ReadWrite)?, txn_rebuild::read_or_empty(dir, base)?);
         // A start after a crash before the cut then checks the old segment again.
-        disk::delete_indexes(dir, base)?;
-        disk::rename(&temporary, &path)?;
-        self.rest
-            .insert(first.offsets.start, FoundSegment { size: end - first.bytes.start, ..FoundSegment::default() });
+        disk::delete_auxiliary(&FileKind::OffsetIndex.path(dir, base))?;
+        for (position, offset) in
+            parts_that_fit(dir, &file, (first.bytes.start, first.offsets.start), self.next_base())?
+        {
+            let (path, end) = (FileKind::Log.path(dir, offset), file.len()?);
+            let temporary = with_suffix(path.clone(), CLEANED_SUFFIX);
+            let copied = copy_bytes(&file, position..end, &File::open(&temporary, OpenMode::CreateNew)?);
+            copied.inspect_err(|_| _ = disk::delete_auxiliary(&temporary))?;
+            let moved = aborted.split_off(aborted.partition_point(|txn| txn.last < offset));
+            if !moved.is_empty() {
+                fs::write_atomic(&FileKind::TxnIndex.path(dir, offset), &txn_index::encode(&moved))?;
+            }
+            disk::rename(&temporary, &path)?;
+            fs::sync_dir(dir)?;
+            disk::cut(&file, &old, position, Reason::Copied)?;
+            self.rest.insert(
+                offset,
+                FoundSegment { size: end - position, mtime_ms: fs::mtime_ms(&path)?, ..FoundSegment::default() },
+            );
+        }
         self.splits += 1;
-        fs::sync_dir(dir)
+        file.sync_data()
     }
 }
 
@@ -211,8 +282,10 @@ fn has_transactional_batch(mut batch: IntactBatch, mut rest: IntactBatches) -> i
 /// Both index files are there, and hold whole entries.
 fn index_files_sound(found: &FoundSegment) -> bool {
     let whole = |len: Option<u64>, entry: u64| len.is_some_and(|l| l % entry == 0);
+    let is_txn_index_whole = found.txn_index.is_none_or(|len| len % txn_index::ENTRY_LEN as u64 == 0);
     // A segment that was never written to needs none.
-    (whole(found.offset_index, 8) && whole(found.time_index, 12)) || (found.size == 0 && found.offset_index.is_none())
+    (whole(found.offset_index, 8) && whole(found.time_index, 12) && is_txn_index_whole)
+        || (found.size == 0 && found.offset_index.is_none())
 }
 
 /// A segment that nothing is appended to any more, taken as it is.
@@ -224,8 +297,8 @@ fn closed_segment(base: Offset, found: &FoundSegment, next: Offset) -> Segment {
         Some(_) => TxnIndexState::AsFound,
     };
     segment.written = segment.written.found(found.size as u32, next, entries, None);
-    segment.offset_index = crate::format::index::Index::on_disk(entries.0);
-    segment.time_index = crate::format::index::Index::on_disk(entries.1);
-    segment.synced = true;
+    segment.offset_index = Index::on_disk(entries.0);
+    segment.time_index = Index::on_disk(entries.1);
+    (segment.synced, segment.is_age_confirmed) = (true, false);
     segment
 }

@@ -31,7 +31,7 @@ impl StraySearch {
                 let is_source = matches!(stray.cause, Cause::Damage | Cause::Rebuild | Cause::Move);
                 if is_source
                     && stray.topic_id == Some(self.topic_id)
-                    && let Some((start, bytes)) = self.read(&stray.path, max_bytes)?
+                    && let Some((start, bytes)) = self.read(&stray.files, max_bytes)?
                 {
                     (self.offsets.end, found) = (start, bytes);
                 }

@@ -13,24 +13,15 @@ use corelog_ring::fs;
 use std::io;
 use std::path::Path;
 
-/// Brings the indexes of segments that were read at this start in line with their batches, and learns how many entries
-/// the active segment's has. `snapshots` are the producer snapshots, ascending.
+/// Learns how many entries the active segment's index has. `snapshots` are the producer snapshots, ascending.
 pub(crate) fn restore(dir: &Path, segments: &mut [Segment], snapshots: &[Offset]) -> io::Result<()> {
-    for at in 0..segments.len() {
-        let Some(segment) = segments.get(at) else { continue };
-        let entries = match segment.txn_index {
-            TxnIndexState::Entries(_) => continue,
-            TxnIndexState::AsFound if at + 1 < segments.len() => continue,
-            TxnIndexState::AsFound => as_found(dir, segment)?,
-            TxnIndexState::Stale => None,
-        };
-        let entries = match entries {
-            Some(entries) => entries,
-            None => rebuild(dir, segments, at, snapshots)?,
-        };
-        if let Some(segment) = segments.get_mut(at) {
-            segment.txn_index = TxnIndexState::Entries(entries);
-        }
+    let Some((active, before)) = segments.split_last_mut() else { return Ok(()) };
+    if active.txn_index != TxnIndexState::AsFound {
+        return Ok(());
+    }
+    match as_found(dir, active)? {
+        Some(entries) => active.txn_index = TxnIndexState::Entries(entries),
+        None => rebuild(dir, active, before, snapshots, Some(Offset::ZERO))?,
     }
     Ok(())
 }
@@ -48,22 +39,36 @@ fn as_found(dir: &Path, segment: &Segment) -> io::Result<Option<u32>> {
     }
 }
 
-/// Writes the index of one segment anew; gives how many entries it has.
-fn rebuild(dir: &Path, segments: &[Segment], at: usize, snapshots: &[Offset]) -> io::Result<u32> {
-    let (before, from) = segments.split_at(at);
-    let Some(segment) = from.first() else { return Ok(0) };
+/// Writes the index of `segment` from its batches. With `flushed_before` it is durable, and the old entries before that offset
+/// stay: they know of markers that damage has taken.
+pub(super) fn rebuild(
+    dir: &Path,
+    segment: &mut Segment,
+    before: &[Segment],
+    snapshots: &[Offset],
+    flushed_before: Option<Offset>,
+) -> io::Result<()> {
     let path = FileKind::TxnIndex.path(dir, segment.base);
-    let aborted = if segment.written.size > 0 {
-        aborted_in(scan(dir, segment)?, dir, before, snapshots, segment.base)?
-    } else {
-        Vec::new()
-    };
-    if aborted.is_empty() {
-        disk::delete_auxiliary(&path)?;
-    } else {
-        fs::write_replacing(&path, &txn_index::encode(&aborted))?;
+    let mut aborted = read_or_empty(dir, segment.base)?;
+    aborted.retain(|txn| Some(txn.last) < flushed_before);
+    let found = aborted_in(scan(dir, segment)?, dir, before, snapshots, segment.base)?;
+    aborted.extend(found);
+    aborted.sort_by_key(|txn| txn.last);
+    aborted.dedup_by_key(|txn| txn.last);
+    segment.txn_index = TxnIndexState::Entries(u32::try_from(aborted.len()).unwrap_or(u32::MAX));
+    match flushed_before {
+        _ if aborted.is_empty() => disk::delete_auxiliary(&path),
+        Some(_) => fs::write_atomic(&path, &txn_index::encode(&aborted)),
+        None => fs::write_replacing(&path, &txn_index::encode(&aborted)),
     }
-    Ok(u32::try_from(aborted.len()).unwrap_or(u32::MAX))
+}
+
+/// A malformed index has no entries.
+pub(super) fn read_or_empty(dir: &Path, base: Offset) -> io::Result<Vec<AbortedTxn>> {
+    match txn_index::read(&FileKind::TxnIndex.path(dir, base), base) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Vec::new()),
+        read => read,
+    }
 }
 
 /// The transactions that are aborted in the segment `base`, which `scanner` reads. It follows the segments `before`.
@@ -95,10 +100,7 @@ fn scan(dir: &Path, segment: &Segment) -> io::Result<Scanner> {
 /// After the segment was cut: entries of markers that are gone go. Gives how many are left.
 pub(crate) fn cut(dir: &Path, segment: &Segment) -> io::Result<u32> {
     let path = FileKind::TxnIndex.path(dir, segment.base);
-    let entries = match txn_index::read(&path, segment.base) {
-        Err(e) if e.kind() == io::ErrorKind::InvalidData => Vec::new(),
-        other => other?,
-    };
+    let entries = read_or_empty(dir, segment.base)?;
     let kept: Vec<AbortedTxn> = entries.iter().copied().filter(|txn| txn.last < segment.written.next).collect();
     if kept.is_empty() {
         disk::delete_auxiliary(&path)?;

@@ -1,7 +1,9 @@
 //! Compares a stray log with the partition's log, batch by batch. Blocking.
 
+use super::missing_keys::MissingKeys;
 use crate::format::files::{FileKind, segment_bases};
 use crate::format::intact::{IntactBatch, IntactBatches};
+use crate::gaps::GapHistory;
 use corelog_base::Offset;
 use corelog_ring::file::{File, OpenMode};
 use std::collections::VecDeque;
@@ -70,44 +72,110 @@ impl LogCursor {
     }
 }
 
+/// The log that a stray log is compared with.
+#[derive(Clone, Debug, Default)]
+pub struct ComparedLog {
+    pub dir: PathBuf,
+    /// Earlier records do not count.
+    pub start: Offset,
+    /// The batch at the offset of damaged bytes is then the one that they held. Otherwise it is a later write.
+    pub is_replicated: bool,
+    /// `None` unless the topic is compacted.
+    pub compacted: Option<GapHistory>,
+}
+
+/// The result of a whole comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Compared {
+    /// The end of the log's last batch that stands for one of the stray log.
+    pub(super) shared_end: Offset,
+    /// The end of the last record that the log lacks.
+    pub(crate) needed_until: Option<Offset>,
+}
+
+impl Compared {
+    /// For a stray log that cannot be read.
+    pub const UNREADABLE: Self = Self { shared_end: Offset::ZERO, needed_until: Some(Offset(i64::MAX)) };
+
+    pub fn shared_end(&self) -> Offset {
+        self.shared_end
+    }
+
+    pub fn has_missing_records(&self) -> bool {
+        self.needed_until.is_some()
+    }
+}
+
 /// A comparison in steps, so that it can be given up.
 pub struct Comparison {
+    log: ComparedLog,
     stray: LogBatches,
-    log: LogCursor,
-    start: Offset,
-    is_replicated: bool,
-    /// The end of the last batch that both have.
-    pub shared_end: Offset,
-    /// The stray log is redundant once the log starts here or later.
-    pub needed_until: Offset,
+    cursor: LogCursor,
+    /// The second pass over a compacted log, which looks for the keys of the batches that it lacks.
+    second_pass: Option<LogBatches>,
+    pub keys: MissingKeys,
+    result: Compared,
 }
 
 impl Comparison {
-    /// Records before `start` do not count. In a log that `is_replicated`, the batch at the offset of damaged bytes is the one
-    /// that they held; elsewhere it is a later write.
-    pub fn open(stray: &Path, log: &Path, start: Offset, is_replicated: bool) -> io::Result<Self> {
-        let (stray, log) = (LogBatches::open(stray)?, LogCursor::open(log)?);
-        Ok(Self { stray, log, start, is_replicated, shared_end: start, needed_until: start })
+    pub fn open(stray: &Path, log: ComparedLog) -> io::Result<Self> {
+        let (stray, cursor) = (LogBatches::open(stray)?, LogCursor::open(&log.dir)?);
+        let result = Compared { shared_end: log.start, needed_until: None };
+        Ok(Self { log, stray, cursor, second_pass: None, keys: MissingKeys::default(), result })
     }
 
-    /// Compares about `bytes`. True at the end.
-    pub fn step(&mut self, mut bytes: u64) -> io::Result<bool> {
+    /// Compares about `bytes`. Returns the result at the end.
+    pub fn step(&mut self, mut bytes: u64) -> io::Result<Option<Compared>> {
         while bytes > 0 {
-            let Some(batch) = self.stray.next_from(self.start)? else { return self.compare_damage().map(|()| true) };
-            let end = if self.log.contains(&batch)? { &mut self.shared_end } else { &mut self.needed_until };
-            *end = batch.offsets.end.max(*end);
-            bytes = bytes.saturating_sub(batch.bytes.end - batch.bytes.start);
-        }
-        Ok(false)
-    }
-
-    fn compare_damage(&mut self) -> io::Result<()> {
-        let mut log = LogCursor::open(&self.log.batches.dir)?;
-        for &offset in &self.stray.damaged_at {
-            if !self.is_replicated || log.seek(offset)?.is_some_and(|batch| batch.offsets.start > offset) {
-                self.needed_until = self.needed_until.max(offset.plus(1));
+            match self.second_pass.as_mut().unwrap_or(&mut self.stray).next_from(self.log.start)? {
+                Some(batch) => {
+                    self.add(&batch)?;
+                    bytes = bytes.saturating_sub(batch.bytes.end - batch.bytes.start);
+                }
+                None if self.second_pass.is_none() && self.keys.end_stray() => {
+                    self.second_pass = Some(LogBatches::open(&self.log.dir)?);
+                }
+                None => {
+                    let needed_until =
+                        self.result.needed_until.max(self.keys.needed_until()).max(self.damage_needed_until()?);
+                    return Ok(Some(Compared {
+                        needed_until: needed_until.filter(|end| *end > self.log.start),
+                        ..self.result
+                    }));
+                }
             }
         }
+        Ok(None)
+    }
+
+    fn add(&mut self, batch: &IntactBatch) -> io::Result<()> {
+        let is_shared = if let Some(log) = &self.second_pass {
+            self.keys.add_current(&log.read(batch)?)
+        } else {
+            let is_shared = self.cursor.contains(batch)?;
+            let is_by_key = self.log.compacted.is_some()
+                && (!is_shared || batch.header.is_some_and(|header| header.is_control()))
+                && self.keys.add_stray(&self.stray.read(batch)?);
+            self.result.needed_until =
+                self.result.needed_until.max((!is_shared && !is_by_key).then_some(batch.offsets.end));
+            is_shared
+        };
+        if is_shared {
+            self.result.shared_end = self.result.shared_end.max(batch.offsets.end);
+        }
         Ok(())
+    }
+
+    fn damage_needed_until(&self) -> io::Result<Option<Offset>> {
+        let (mut log, mut end) = (LogCursor::open(&self.log.dir)?, None);
+        for &offset in &self.stray.damaged_at {
+            let is_compacted =
+                |gaps: &GapHistory| offset < gaps.compacted_before && !gaps.is_lost(&(offset..offset.plus(1)));
+            let is_gap = log.seek(offset)?.is_some_and(|batch| batch.offsets.start > offset);
+            if !self.log.is_replicated || (is_gap && !self.log.compacted.as_ref().is_some_and(is_compacted)) {
+                end = end.max(Some(offset.plus(1)));
+            }
+        }
+        Ok(end)
     }
 }

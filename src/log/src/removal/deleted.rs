@@ -12,20 +12,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Renames the files of the segments with these base offsets to `.deleted`, and has them removed after `delay` by a
-/// background task of the calling core. A file that is not there is no error.
-///
-/// # Errors
-/// Of a rename; segments before that one are on their way. A disk too full for a rename loses the file at once.
-pub async fn delete_segments(dir: Arc<Path>, bases: Vec<Offset>, reason: Reason, delay: Duration) -> io::Result<()> {
-    let renamed = runtime::blocking(move || rename_segments(&dir, &bases, reason)).await?;
-    remove_after(renamed, delay);
-    Ok(())
+/// Segments that have left their log. Their files are still there.
+#[derive(Debug)]
+pub struct RemovedSegments {
+    pub(super) dir: Arc<Path>,
+    pub(super) bases: Vec<Offset>,
+    pub(super) reason: Reason,
 }
 
-/// The blocking first half of [`delete_segments`], for who is on the blocking pool already; gives the new paths, for
-/// [`remove_after`].
-pub fn rename_segments(dir: &Path, bases: &[Offset], reason: Reason) -> io::Result<Vec<PathBuf>> {
+impl RemovedSegments {
+    pub fn count(&self) -> usize {
+        self.bases.len()
+    }
+
+    /// Renames the files to `.deleted`, and returns the new paths for [`remove_after`]. A missing file is no error. Blocking.
+    pub fn rename(self) -> io::Result<Vec<PathBuf>> {
+        rename_segments(&self.dir, &self.bases, self.reason)
+    }
+}
+
+pub(crate) fn rename_segments(dir: &Path, bases: &[Offset], reason: Reason) -> io::Result<Vec<PathBuf>> {
     // The log file first: indexes without a segment are removed at the next start, should we not come further.
     let kinds = [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex, FileKind::Snapshot];
     let mut renamed = Vec::new();
@@ -35,7 +41,7 @@ pub fn rename_segments(dir: &Path, bases: &[Offset], reason: Reason) -> io::Resu
     Ok(renamed)
 }
 
-/// Takes the offset indexes out of the result of [`rename_segments`]. While one of them is there, a start after a crash knows that
+/// Takes the offset indexes out of the result of [`RemovedSegments::rename`]. While one of them is there, a start after a crash knows that
 /// its segment was deleted and not lost.
 pub fn take_deletion_evidence(renamed: &mut Vec<PathBuf>) -> Vec<PathBuf> {
     let kind = |path: &Path| FileKind::parse(path.file_stem()?.to_str()?).map(|(kind, _)| kind);
@@ -108,7 +114,7 @@ mod tests {
         let dir = two_segments();
         block_on_test(async {
             let delay = Duration::from_millis(30);
-            delete_segments(dir.path().into(), vec![Offset(0)], Reason::Retention(Offset(7)), delay).await.unwrap();
+            remove_after(rename_segments(dir.path(), &[Offset(0)], Reason::Retention(Offset(7))).unwrap(), delay);
             let after = names(dir.path());
             assert_eq!(after.iter().filter(|n| n.ends_with(DELETED_SUFFIX)).count(), 4, "{after:?}");
             assert_eq!(after.iter().filter(|n| n.starts_with("00000000000000000007.")).count(), 4, "{after:?}");

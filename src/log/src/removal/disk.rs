@@ -60,8 +60,13 @@ pub(crate) fn delete_indexes(dir: &Path, base: Offset) -> io::Result<()> {
 }
 
 /// Deletes a partition's directory at once.
-pub fn delete_log(dir: &Path, reason: Reason) -> io::Result<()> {
-    let bytes = log_bytes(dir).unwrap_or(0);
+pub(crate) fn delete_log(dir: &Path, reason: Reason) -> io::Result<()> {
+    delete_stray_log(dir, dir, reason)
+}
+
+/// The same for a directory whose segments are in `files`.
+pub(super) fn delete_stray_log(dir: &Path, files: &Path, reason: Reason) -> io::Result<()> {
+    let bytes = log_bytes(files).unwrap_or(0);
     fs::remove_dir_all(dir).inspect(|()| reason.record(dir, bytes))
 }
 

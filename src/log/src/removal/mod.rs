@@ -3,10 +3,12 @@
 pub mod comparison;
 pub mod deleted;
 pub mod disk;
+pub mod missing_keys;
 mod reason;
 pub mod replace;
 pub mod retention;
 pub mod stray;
+pub mod stray_evidence;
 pub(crate) mod truncate;
 
 pub use reason::{Reason, removed_bytes};

@@ -7,28 +7,40 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The evidence for a removal. Where none of these holds, the bytes become a [stray log](super::stray).
+///
+/// Only the check that establishes a reason constructs it. Other crates cannot, and `tests/lint/structure` names the files of this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// `retention.ms` or `retention.bytes` has passed the records before this offset.
+    #[non_exhaustive]
     Retention(Offset),
     /// They are before this log start offset, which DeleteRecords, the leader or a metadata snapshot has set.
+    #[non_exhaustive]
     BelowLogStart(Offset),
     /// Finished remote segments hold the records before this offset.
+    #[non_exhaustive]
     Uploaded(Offset),
     /// Committed metadata has deleted this topic, or reassigned the replica.
+    #[non_exhaustive]
     ReplicaDeleted(Uuid),
     /// The compacted segment is durable.
+    #[non_exhaustive]
     Compacted,
     /// The leader's log differs from this offset on, which is not below this replica's high watermark. All elections
     /// since the logs last matched were clean.
+    #[non_exhaustive]
     Diverged(Offset),
     /// The bytes were written after the last sync, and are the rest of a failed write or hold no intact batch.
+    #[non_exhaustive]
     TornEnd,
     /// A durable copy has every intact batch.
+    #[non_exhaustive]
     Copied,
     /// This is a copy, and its original is in service.
+    #[non_exhaustive]
     UnusedCopy,
-    /// `corelog stray-logs --drop`.
+    /// `corelog stray-logs --drop`, or `corelog replica --rebuild`.
+    #[non_exhaustive]
     Operator,
 }
 

@@ -4,12 +4,12 @@
 use crate::backup::BackupHold;
 use crate::core::Log;
 use crate::format::files::FileKind;
-use crate::format::index::{Entry, TimeEntry};
+use crate::reading::segment_time::{SegmentTime, indexed_time};
 use crate::removal::Reason;
+use crate::removal::deleted::RemovedSegments;
 use crate::segment::Segment;
 use corelog_base::{Now, Offset, TimestampMs};
-use corelog_ring::file::{File, OpenMode};
-use corelog_ring::fs;
+use corelog_ring::{errno, fs};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -50,34 +50,46 @@ pub struct Expired {
     pub why: Breach,
 }
 
-/// How old a segment is: by its largest timestamp, or, where its records have none, by when its file was written.
+/// What the files say about a segment's age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Age {
     base: Offset,
-    largest: Option<TimeEntry>,
-    modified: TimestampMs,
+    size: u32,
+    time: SegmentTime,
+    is_confirmed: bool,
+    is_missing: bool,
 }
 
 /// Ages to be read from files. Borrows nothing of the log.
 #[derive(Debug)]
 pub struct AgeLook {
     dir: Arc<Path>,
-    /// Base offset and how many entries the time index file has, oldest first.
-    segments: Vec<(Offset, u32)>,
-    /// A segment that is not older than this ends the search.
-    oldest_kept: TimestampMs,
+    /// Base offset, size and time of creation, oldest first.
+    segments: Vec<(Offset, u32, TimestampMs)>,
+    /// A time index that names one of these times needs no confirmation yet. A segment that is not older ends the search.
+    kept: Range<TimestampMs>,
 }
 
 impl AgeLook {
     /// Reads them, as far as they matter. Blocking.
     pub fn run(self) -> io::Result<Vec<Age>> {
-        let mut ages = Vec::new();
-        for (base, entries) in self.segments {
-            let largest = last_time(&FileKind::TimeIndex.path(&self.dir, base), entries, base)?;
-            let modified = TimestampMs(fs::mtime_ms(&FileKind::Log.path(&self.dir, base))?);
-            let age = Age { base, largest, modified };
-            ages.push(age);
-            if age.time() >= self.oldest_kept {
+        let mut ages: Vec<Age> = Vec::new();
+        for &(base, size, created) in &self.segments {
+            let largest = indexed_time(&self.dir, base);
+            let indexed = SegmentTime { largest, ..SegmentTime::default() };
+            let is_confirmed = largest.is_none_or(|entry| !self.kept.contains(&entry.timestamp));
+            let time = match is_confirmed.then(|| SegmentTime::confirm(&self.dir, base, size)) {
+                Some(Err(error)) if errno::is_lack_of_resources(&error) => return Err(error),
+                Some(time) => time.unwrap_or(SegmentTime { modified: Some(created), ..indexed }),
+                None => indexed,
+            };
+            let is_missing = !fs::exists(&FileKind::Log.path(&self.dir, base));
+            // Other replicas may have a missing segment, so it expires only with the next one.
+            for missing in ages.iter_mut().rev().take_while(|age| age.is_missing) {
+                missing.time.modified = Some(time.latest());
+            }
+            ages.push(Age { base, size, time, is_confirmed, is_missing });
+            if !is_missing && time.latest() >= self.kept.start {
                 break;
             }
         }
@@ -86,18 +98,10 @@ impl AgeLook {
 }
 
 impl Age {
-    fn time(&self) -> TimestampMs {
-        self.largest.map_or(self.modified, |entry| entry.timestamp)
+    /// The segment's base offset, if its file is gone.
+    pub fn missing_segment(&self) -> Option<Offset> {
+        self.is_missing.then_some(self.base)
     }
-}
-
-/// The last entry of a time index; none where it has no entry with a timestamp.
-fn last_time(path: &Path, entries: u32, base: Offset) -> io::Result<Option<TimeEntry>> {
-    let Some(last) = entries.checked_sub(1) else { return Ok(None) };
-    let mut bytes = [0; TimeEntry::SIZE];
-    let read = File::open(path, OpenMode::Read)?.read_at(&mut bytes, u64::from(last) * TimeEntry::SIZE as u64)?;
-    let whole = (read == TimeEntry::SIZE).then(|| TimeEntry::parse(&bytes, base));
-    Ok(whole.filter(|entry| entry.timestamp.0 >= 0))
 }
 
 impl Log {
@@ -111,20 +115,33 @@ impl Log {
         };
         let old = (0..=active).take_while(|at| known(*at).is_none_or(|time| time < oldest_kept));
         // A closed segment without a record was compacted: it goes by when its file was written.
-        let unknown = old.filter(|at| known(*at).is_none() && (self.segments[*at].written.size > 0 || *at != active));
-        let segments: Vec<_> =
-            unknown.map(|at| (self.segments[at].base, self.segments[at].time_index.entries_on_disk())).collect();
-        (!segments.is_empty()).then(|| AgeLook { dir: self.dir.clone(), segments, oldest_kept })
+        let unknown = old.filter(|at| {
+            let segment = &self.segments[*at];
+            (known(*at).is_none() || !segment.is_age_confirmed) && (segment.written.size > 0 || *at != active)
+        });
+        let segments = Vec::from_iter(
+            unknown.map(|at| &self.segments[at]).map(|it| (it.base, it.written.size, it.written.created)),
+        );
+        let kept = oldest_kept..TimestampMs(now.wall.0.saturating_add(CLOCK_SKEW_MS));
+        (!segments.is_empty()).then(|| AgeLook { dir: self.dir.clone(), segments, kept })
     }
 
-    /// Takes what was read.
+    /// Takes what was read in the log's current generation.
     pub fn note_ages(&mut self, ages: &[Age]) {
-        for segment in &mut self.segments {
-            if let Some(age) = ages.iter().find(|age| age.base == segment.base) {
-                segment.modified = Some(age.modified);
-                if let (Some(largest), true) = (age.largest, segment.largest_time().is_none()) {
-                    segment.written.max_time = largest;
-                }
+        for age in ages {
+            let at = self.segment_index(age.base);
+            let (is_closed, segment) = (at + 1 < self.segments.len(), &mut self.segments[at]);
+            if (segment.base, segment.written.size) != (age.base, age.size) {
+                continue;
+            }
+            (segment.modified, segment.is_age_confirmed) = (age.time.modified, age.is_confirmed);
+            match age.time.largest {
+                Some(largest) if is_closed => segment.written.max_time = largest,
+                // Appends own the active segment's largest timestamp.
+                _ => segment.modified = Some(age.time.latest()),
+            }
+            if is_closed && age.time.is_index_wrong {
+                self.suspects.add(age.base);
             }
         }
     }
@@ -195,7 +212,8 @@ impl Log {
                 // An empty segment may stand for lost records that a repair is fetching.
                 Breach::Size => excess >= size.max(1),
                 Breach::Time => self.retention_ms().is_some_and(|limit| {
-                    self.age_of(segment, now).is_some_and(|age| now.wall.0.saturating_sub(age.0) > limit)
+                    segment.is_age_confirmed
+                        && self.age_of(segment, now).is_some_and(|age| now.wall.0.saturating_sub(age.0) > limit)
                 }),
             };
             let empty_end = at == last && (size == 0 || !self.queue.is_empty() || self.writing);
@@ -220,19 +238,28 @@ impl Log {
         }
     }
 
-    /// The evidence for the segments that [`Self::remove_oldest`] has just taken because of `breach`.
-    pub fn removal_reason(&self, breach: Breach) -> Reason {
-        match breach {
+    /// Takes the expired segments that end at `limit` or before out of the log.
+    pub fn remove_expired(&mut self, limit: Offset, now: Now) -> Option<(RemovedSegments, Breach)> {
+        let Expired { segments, why, .. } = self.expired(limit, now).filter(|_| !self.is_offline())?;
+        let bases = self.remove_oldest(segments);
+        let reason = match why {
             Breach::StartOffset => Reason::BelowLogStart(self.start),
             Breach::Size | Breach::Time if self.is_copied() => Reason::Uploaded(self.verified_end()),
             Breach::Size | Breach::Time => Reason::Retention(self.start),
-        }
+        };
+        (!bases.is_empty()).then(|| (RemovedSegments { dir: self.dir.clone(), bases, reason }, why))
     }
 
-    /// Takes the oldest `count` segments, never the active one, out of the log, which begins after them unless they are uploaded. Gives
-    /// their base offsets, for [`delete_segments`](crate::removal::deleted::delete_segments); none while compacted segments take
-    /// the place of others.
-    pub fn remove_oldest(&mut self, count: usize) -> Vec<Offset> {
+    /// Takes the segment `base` and all before it out of the log, if their remote segments are verified.
+    pub fn remove_uploaded_through(&mut self, base: Offset) -> Option<RemovedSegments> {
+        let (count, end) = self.uploaded_through(base).filter(|(_, end)| *end <= self.verified_end())?;
+        let bases = self.remove_oldest(count);
+        (!bases.is_empty()).then(|| RemovedSegments { dir: self.dir.clone(), bases, reason: Reason::Uploaded(end) })
+    }
+
+    /// Takes the oldest `count` segments, never the active one, out of the log, which begins after them unless they are uploaded.
+    /// Returns their base offsets: none while compacted segments take the place of others.
+    pub(crate) fn remove_oldest(&mut self, count: usize) -> Vec<Offset> {
         if self.is_replacing() || self.backup_hold != BackupHold::None {
             return Vec::new();
         }

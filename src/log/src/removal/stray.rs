@@ -1,14 +1,17 @@
-//! Stray logs: bytes that had to leave a log without a [`Reason`] to delete them. They are kept in `-stray` directories, which
-//! Apache Kafka ignores too. Blocking.
+//! Stray logs: bytes that had to leave a log without a [`Reason`] to delete them. They are kept in `-stray` directories. Blocking.
+//!
+//! Apache Kafka recovers the segments in such a directory, and cuts them at their first damage. So the files are one level deeper,
+//! in a directory with the partition's name.
 
 use super::{Reason, disk};
 use crate::backup::unshare;
 use crate::directories::dir::random_id;
 use crate::format::files::{FileKind, copy_bytes, read_partition_metadata, write_partition_metadata};
+use crate::format::intact::IntactBatches;
 use crate::format::names::{self, DirKind};
 use corelog_base::{Offset, TopicPartition, Uuid};
 use corelog_ring::file::{File, OpenMode};
-use corelog_ring::fs;
+use corelog_ring::{errno, fs};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -16,6 +19,8 @@ use std::path::{Path, PathBuf};
 /// An empty file with this prefix names the cause. It is created last, and a stray log without one is never deleted
 /// automatically.
 const CAUSE_PREFIX: &str = "corelog-stray.";
+/// On a disk with little room, the end of a segment moves in parts of at least this size.
+const PART_BYTES_MIN: u64 = 16 << 10;
 
 /// Why bytes were set aside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +35,7 @@ pub enum Cause {
     Reassignment,
     /// The log was unusable, and is copied from the leader.
     Rebuild,
-    /// The log may have missed tombstones, and is copied from the leader.
+    /// The leader may have removed tombstones or transaction markers for them, and they are fetched again.
     MissedTombstones,
     /// A copy for a move between log directories, whose original failed or differs.
     Move,
@@ -78,6 +83,8 @@ impl Cause {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StrayLog {
     pub path: PathBuf,
+    /// The directory with the segments. It is `path` itself for an unknown cause, and up to format 4.
+    pub files: PathBuf,
     pub partition: TopicPartition,
     pub topic_id: Option<Uuid>,
     pub cause: Cause,
@@ -94,9 +101,32 @@ impl StrayLog {
 
     /// The log in `path`, whatever the directory is called.
     pub fn at(path: PathBuf, partition: TopicPartition) -> io::Result<Self> {
-        let cause = Cause::KNOWN.into_iter().find(|cause| fs::exists(&cause.path(&path))).unwrap_or(Cause::Unknown);
-        let (topic_id, bytes) = (topic_id_in(&path)?, disk::log_bytes(&path)?);
-        Ok(Self { path, partition, topic_id, cause, bytes })
+        let mut dirs = fs::list_dir(&path, |_| false)?.into_iter().filter(|entry| entry.is_dir);
+        let inner = dirs.find_map(|entry| Some((path.join(&entry.name), names::parse(&entry.name)?.1)));
+        let (files, partition) = inner.unwrap_or((path.clone(), partition));
+        let cause = Cause::KNOWN.into_iter().find(|cause| fs::exists(&cause.path(&files))).unwrap_or(Cause::Unknown);
+        let (topic_id, bytes) = (topic_id_in(&files)?, disk::log_bytes(&files)?);
+        Ok(Self { path, files, partition, topic_id, cause, bytes })
+    }
+
+    /// Moves the files of format 4 out of Apache Kafka's reach. Each step leaves a whole stray log.
+    pub fn migrate(&mut self) -> io::Result<()> {
+        if self.cause != Cause::Unknown && self.files == self.path {
+            let (old, new) = (self.path.clone(), path_beside(&self.path, &self.partition));
+            (self.files, self.path) = (move_into(&old, &new, &self.partition)?, new);
+            disk::rename(&self.path, &old)?;
+            (self.files, self.path) = (old.join(self.partition.to_string()), old);
+        }
+        Ok(())
+    }
+
+    pub fn delete(&self, reason: Reason) -> io::Result<()> {
+        disk::delete_stray_log(&self.path, &self.files, reason)
+    }
+
+    /// For the operator's commands only.
+    pub fn delete_as_ordered(&self) -> io::Result<()> {
+        self.delete(Reason::Operator)
     }
 
     /// Those of one log directory.
@@ -126,9 +156,47 @@ fn path_beside(dir: &Path, partition: &TopicPartition) -> PathBuf {
 /// Durably renames a closed log to `-stray`, and returns the new path.
 pub fn set_aside_log(dir: &Path, partition: &TopicPartition, cause: Cause) -> io::Result<PathBuf> {
     let path = path_beside(dir, partition);
-    disk::rename(dir, &path)?;
-    cause.write(&path);
+    match (cause != Cause::Unknown).then(|| move_into(dir, &path, partition)) {
+        Some(Ok(files)) => cause.write(&files),
+        Some(Err(error)) if !errno::is_disk_full(&error) => return Err(error),
+        // A rename in place needs no room.
+        _ => disk::rename(dir, &path).map(|()| cause.write(&path))?,
+    }
     path.parent().map_or(Ok(()), fs::sync_dir).map(|()| path)
+}
+
+/// Moves `dir` into the new directory `stray`, and returns its new path.
+fn move_into(dir: &Path, stray: &Path, partition: &TopicPartition) -> io::Result<PathBuf> {
+    let files = stray.join(partition.to_string());
+    fs::create_dir(stray)?;
+    let moved = stray.parent().map_or(Ok(()), fs::sync_dir).and_then(|()| disk::rename(dir, &files));
+    if moved.is_err() && !fs::exists(&files) {
+        drop(disk::delete_log(stray, Reason::UnusedCopy));
+    }
+    moved.and_then(|()| fs::sync_dir(stray)).map(|()| files)
+}
+
+/// Splits the end of a segment in `dir` between batches, so that a copy of each part fits on the disk. Returns the position and
+/// offset of each part, last first. Moving them in this order needs room for only one.
+pub(crate) fn parts_that_fit(
+    dir: &Path,
+    file: &File,
+    first: (u64, Offset),
+    next_base: Option<Offset>,
+) -> io::Result<Vec<(u64, Offset)>> {
+    let (part_bytes, end) = (PART_BYTES_MIN.max(fs::free_and_total_bytes(dir)?.0 / 4), file.len()?);
+    let (mut batches, mut parts, mut last) =
+        (IntactBatches::new(file.clone(), first.0..end, first.1, next_base), vec![first], first);
+    while end.saturating_sub(last.0) > part_bytes
+        && let Some(batch) = batches.next_batch()?
+    {
+        if batch.bytes.end - last.0 > part_bytes && batch.bytes.start > last.0 && batch.offsets.start > last.1 {
+            last = (batch.bytes.start, batch.offsets.start);
+            parts.push(last);
+        }
+    }
+    parts.reverse();
+    Ok(parts)
 }
 
 /// What becomes of the records that leave a log.
@@ -169,11 +237,14 @@ impl<'a> Remover<'a> {
         let path = FileKind::Log.path(self.dir, base);
         unshare(&path)?;
         let file = File::open(&path, OpenMode::ReadWrite)?;
-        let reason = match self.disposal {
-            Disposal::Delete(reason) => reason,
-            Disposal::Keep(_) => self.keep_bytes(&file, position..file.len()?, offset).map(|()| Reason::Copied)?,
-        };
-        disk::cut(&file, &path, position, reason)?;
+        if let Disposal::Delete(reason) = self.disposal {
+            disk::cut(&file, &path, position, reason)?;
+        } else {
+            for (position, offset) in parts_that_fit(self.dir, &file, (position, offset), None)? {
+                self.keep_bytes(&file, position..file.len()?, offset)?;
+                disk::cut(&file, &path, position, Reason::Copied)?;
+            }
+        }
         // A later start may trust this segment, so a power cut must not bring the bytes back.
         file.sync_data()
     }
@@ -204,9 +275,10 @@ impl<'a> Remover<'a> {
         if self.stray.is_none() {
             let path = path_beside(self.dir, self.partition);
             fs::create_dir(&path)?;
-            let path = self.stray.insert(path);
-            topic_id_in(self.dir)?.map_or(Ok(()), |id| write_partition_metadata(path, id))?;
-            path.parent().map_or(Ok(()), fs::sync_dir)?;
+            let files = self.stray.insert(path.join(self.partition.to_string()));
+            fs::create_dir(files)?;
+            topic_id_in(self.dir)?.map_or(Ok(()), |id| write_partition_metadata(files, id))?;
+            path.ancestors().take(2).try_for_each(fs::sync_dir)?;
         }
         Ok(self.stray.get_or_insert_default())
     }
@@ -214,13 +286,14 @@ impl<'a> Remover<'a> {
 
 impl Drop for Remover<'_> {
     fn drop(&mut self) {
-        let (Some(path), Disposal::Keep(cause), partition) = (&self.stray, self.disposal, self.partition) else {
+        let (Some(files), Disposal::Keep(cause), partition) = (&self.stray, self.disposal, self.partition) else {
             return;
         };
-        if disk::log_bytes(path).is_ok_and(|bytes| bytes == 0) {
-            return drop(disk::delete_log(path, Reason::UnusedCopy));
+        let path = files.parent().unwrap_or(files);
+        if disk::log_bytes(files).map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |bytes| bytes == 0) {
+            return drop(disk::delete_stray_log(path, files, Reason::UnusedCopy));
         }
-        cause.write(path);
+        cause.write(files);
         tracing::warn!(topic = %partition.topic, %partition, cause = cause.name(), "bytes that left the log are kept in {}", path.display());
     }
 }

@@ -7,6 +7,7 @@ use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, offsets_of};
 use crate::format::intact::IntactBatches;
 use crate::format::scan::{Scanned, Scanner};
 use crate::format::snapshot;
+use crate::gaps::GAPS_FILE;
 use crate::reading::hints::Hints;
 use crate::recovery::rebuild::{ProducerReplay, replay_producers};
 use crate::recovery::recent_batches;
@@ -15,7 +16,7 @@ use crate::recovery::txn_rebuild;
 use crate::removal::disk;
 use crate::removal::replace::SEGMENT_FILES;
 use crate::removal::stray::Remover;
-use crate::removal::{Disposal, Reason};
+use crate::removal::{Cause, Disposal, Reason};
 use crate::segment::{BatchMeta, Segment, TxnIndexState};
 use crate::tiered::RemotePrefix;
 use corelog_base::{Offset, TimestampMs};
@@ -55,6 +56,19 @@ impl TruncationJob {
 }
 
 impl Log {
+    /// What becomes of the records that `truncation` removes. A leader's word does not justify deleting committed records, so
+    /// `uncommitted_from` is `None` if an unclean election may have left any only here.
+    pub fn disposal_for(&self, truncation: &Truncation, uncommitted_from: Option<Offset>) -> Disposal {
+        match *truncation {
+            Truncation::To(offset) if uncommitted_from.is_some_and(|from| offset.max(self.start) >= from) => {
+                Disposal::Delete(Reason::Diverged(offset))
+            }
+            Truncation::StartAt(start) if start >= self.end_offset() => Disposal::Delete(Reason::BelowLogStart(start)),
+            Truncation::StartAfter(ref prefix) => Disposal::Delete(Reason::Uploaded(prefix.end)),
+            Truncation::To(_) | Truncation::StartAt(_) => Disposal::Keep(Cause::Truncation),
+        }
+    }
+
     /// `None` until the log is idle. Then no write, flush, compaction or retention starts until the job is back.
     pub fn begin_truncation(&mut self, truncation: Truncation, disposal: Disposal) -> Option<TruncationJob> {
         if !self.is_idle() {
@@ -63,6 +77,7 @@ impl Log {
         self.generation += 1;
         let log = Self {
             emptied: None,
+            gaps: self.gaps.clone(),
             partition: self.partition.clone(),
             dir: self.dir.clone(),
             config: self.config.clone(),
@@ -140,6 +155,9 @@ impl Log {
         self.start = self.start.min(end);
         self.flushed = self.flushed.min(end);
         self.delete_snapshots_after(end)?;
+        if end == self.start {
+            self.forget_gaps()?;
+        }
         self.producers = if replay.from <= end {
             replay.producers
         } else {
@@ -200,8 +218,14 @@ impl Log {
         for segment in std::mem::take(&mut self.segments).iter().rev() {
             remover.remove_segment(segment.base)?;
         }
+        drop(remover);
         self.segments.push_back(Segment::new(offset, self.accepted.created));
-        Ok(())
+        self.forget_gaps()
+    }
+
+    /// For a log that has become empty.
+    fn forget_gaps(&mut self) -> io::Result<()> {
+        self.gaps.take().map_or(Ok(()), |_| disk::delete_auxiliary(&self.dir.join(GAPS_FILE)))
     }
 
     fn after_truncation(&mut self) {

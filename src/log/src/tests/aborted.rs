@@ -92,3 +92,25 @@ fn a_failed_write_leaves_no_entry_in_a_transaction_index() {
         assert_eq!(bytes / ENTRY_LEN, aborts_before as usize, "rolls: {rolls}");
     }
 }
+
+#[test]
+fn aborted_records_stay_aborted_whichever_batch_of_a_closed_segment_is_damaged() {
+    for damaged in 0..6 {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        (0..3).for_each(|producer| abort(&mut log, producer));
+        log.roll(now());
+        append(&mut log, batch(1, 10, 0));
+        let [path, index] = [FileKind::Log, FileKind::OffsetIndex].map(|kind| kind.path(log.dir(), Offset::ZERO));
+        log.close().unwrap();
+        let mut bytes = std::fs::read(&path).unwrap();
+        let end: usize = batches(&bytes).take(damaged + 1).map(|batch| batch.unwrap().bytes().len()).sum();
+        bytes[end - 1] ^= 1;
+        std::fs::write(path, bytes).and_then(|()| std::fs::remove_file(index)).unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        for offset in [0, 2, 4].into_iter().filter(|offset| *offset != damaged as i64) {
+            let (records, aborted) = fetch_committed(&mut log, offset, 1 << 20);
+            assert!(records.contains(&offset) && aborted.contains(&offset), "{damaged}: {records:?} {aborted:?}");
+        }
+    }
+}

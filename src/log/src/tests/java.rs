@@ -32,7 +32,13 @@ fn wanted(dir: &Path, topic: &str) -> Wanted {
     let name = corelog_base::TopicPartition::new(topic, 0);
     let topic_id = crate::format::files::read_partition_metadata(&dir.join(name.to_string())).unwrap().unwrap();
     let config = LogConfig { segment_ms: 2000, index_interval_bytes: 512, ..LogConfig::default() };
-    Wanted { id: TopicIdPartition { topic_id, partition: 0 }, name, directory: Uuid::ZERO, config: config.into() }
+    Wanted {
+        id: TopicIdPartition { topic_id, partition: 0 },
+        name,
+        directory: Uuid::ZERO,
+        config: config.into(),
+        is_replicated: false,
+    }
 }
 
 fn open_topic(dir: &Path, topic: &str) -> (LogDirs, Log) {

@@ -27,6 +27,7 @@ pub(crate) fn wanted(partition: i32) -> Wanted {
         id: TopicIdPartition { topic_id: TOPIC, partition },
         name: TopicPartition::new("t", partition),
         directory: Uuid::ZERO,
+        is_replicated: true,
         config: LogConfig { segment_bytes: 100_000, ..LogConfig::default() }.into(),
     }
 }

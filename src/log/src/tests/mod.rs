@@ -2,9 +2,11 @@
 
 mod aborted;
 mod append;
+mod evidence;
 mod faults;
 mod flush;
 mod formats;
+mod gaps;
 mod java;
 mod lost_ids;
 pub(crate) mod many;
@@ -15,5 +17,6 @@ mod recovery;
 mod recreate;
 mod removal;
 mod retention;
+mod stray_logs;
 mod tiered;
 mod truncate;

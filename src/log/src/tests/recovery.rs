@@ -110,8 +110,9 @@ fn zeros_behind_the_last_batch_are_preallocated_space_and_no_damage() {
         std::io::Write::write_all(&mut &file, &behind).unwrap();
         let segment = (Offset(0), written + behind.len() as u64);
         let (mut epochs, config) = (Epochs::default(), LogConfig::default());
-        let checked =
-            check_segment(&dir.path().join("t-0"), segment, &config, &mut epochs, &|_| false, now().wall, &|_| Ok(()));
+        let partition = corelog_base::TopicPartition::new("t", 0);
+        let log = crate::UnrecoveredLog::open(dir.path().join("t-0"), partition, config.clone()).unwrap();
+        let checked = check_segment(&log, segment, &mut epochs, &|_| false, now().wall, &|_| Ok(()));
         let cut = checked.unwrap().cut.unwrap();
         open(dir.path(), &config, UNCLEAN);
         assert_eq!((cut.bytes, cut.why == Unsound::Zeros), (behind.len() as u64, why));

@@ -8,7 +8,7 @@ use crate::format::files::{FileKind, write_partition_metadata};
 use crate::recovery::found::find;
 use crate::recovery::loss::Loss;
 use crate::recovery::stray_source::StraySearch;
-use crate::removal::comparison::{Comparison, LogBatches};
+use crate::removal::comparison::{ComparedLog, Comparison, LogBatches};
 use crate::removal::deleted::{rename_segments, take_deletion_evidence};
 use crate::removal::stray::{StrayLog, set_aside_log};
 use crate::removal::{Cause, Reason, disk};
@@ -27,11 +27,11 @@ use std::path::Path;
 const BATCHES: i64 = 30;
 const PER_SEGMENT: i64 = 10;
 
-fn batch_len() -> usize {
+pub(super) fn batch_len() -> usize {
     batch(1, 100, 0).len()
 }
 
-fn filled(dir: &Path) -> Log {
+pub(super) fn filled(dir: &Path) -> Log {
     let mut log = open(dir, &LogConfig::default(), CLEAN);
     for offset in 0..BATCHES {
         if offset > 0 && offset % PER_SEGMENT == 0 {
@@ -42,14 +42,14 @@ fn filled(dir: &Path) -> Log {
     log
 }
 
-fn flip(log_dir: &Path, offset: i64, byte: usize, bit: u8) {
+pub(super) fn flip(log_dir: &Path, offset: i64, byte: usize, bit: u8) {
     let path = FileKind::Log.path(&log_dir.join("t-0"), Offset(offset - offset % PER_SEGMENT));
     let mut bytes = fs::read(&path).unwrap();
     bytes[(offset % PER_SEGMENT) as usize * batch_len() + byte] ^= 1 << bit;
     fs::write(path, bytes).unwrap();
 }
 
-fn intact_in(dir: &Path) -> Vec<i64> {
+pub(super) fn intact_in(dir: &Path) -> Vec<i64> {
     let mut batches = LogBatches::open(dir).unwrap();
     std::iter::from_fn(|| batches.next_from(Offset::ZERO).unwrap()).map(|batch| batch.offsets.start.0).collect()
 }
@@ -73,7 +73,7 @@ fn recovery_keeps_every_intact_batch_whatever_is_damaged() {
         let mut found = intact_in(log.dir());
         let intact = Vec::from_iter((0..BATCHES).filter(|offset| !damaged.contains(offset)));
         assert!(intact.iter().all(|offset| Offset(*offset) >= recovery.recovery_point || found.contains(offset)));
-        found.extend(StrayLog::list(dir.path()).unwrap().iter().flat_map(|stray| intact_in(&stray.path)));
+        found.extend(StrayLog::list(dir.path()).unwrap().iter().flat_map(|stray| intact_in(&stray.files)));
         found.sort_unstable();
         assert_eq!(found, intact);
     }
@@ -173,9 +173,10 @@ fn a_stray_log_is_needed_until_the_log_has_its_batches_or_starts_after_them() {
     let path = filled(dir.path()).shared_dir();
     let stray = set_aside_log(&path, &TopicPartition::new("t", 0), Cause::Rebuild).unwrap();
     let needed_until = |start| {
-        let mut comparison = Comparison::open(&stray, &path, Offset(start), true).unwrap();
-        while !comparison.step(1000).unwrap() {}
-        comparison.needed_until.0
+        let log = ComparedLog { dir: path.to_path_buf(), start: Offset(start), is_replicated: true, compacted: None };
+        let mut comparison = Comparison::open(&stray.join("t-0"), log).unwrap();
+        let compared = (0..).find_map(|_| comparison.step(1000).unwrap()).unwrap();
+        compared.needed_until.map_or(start, |end| end.0)
     };
     let mut log = filled(dir.path());
     assert_eq!(needed_until(0), 0);

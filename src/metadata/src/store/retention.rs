@@ -4,8 +4,7 @@
 use super::snapshots::{DELETED_SUFFIX, SnapshotFile};
 use super::{MetadataLog, SnapshotId};
 use corelog_base::{Now, Offset, TimestampMs};
-use corelog_log::removal::Reason;
-use corelog_log::removal::deleted::rename_segments;
+use corelog_log::removal::deleted::RemovedSegments;
 use corelog_ring::fs;
 use std::io;
 use std::path::PathBuf;
@@ -14,15 +13,14 @@ use std::path::PathBuf;
 #[derive(Debug)]
 pub struct Shortening {
     dir: PathBuf,
-    start: Offset,
-    segments: Vec<Offset>,
+    segments: Option<RemovedSegments>,
     snapshots: Vec<SnapshotId>,
 }
 
 impl Shortening {
     /// Renames the files; gives their new names, to be removed after a delay. Blocking.
     pub fn run(self) -> io::Result<Vec<PathBuf>> {
-        let mut renamed = rename_segments(&self.dir, &self.segments, Reason::BelowLogStart(self.start))?;
+        let mut renamed = self.segments.map_or(Ok(Vec::new()), RemovedSegments::rename)?;
         for id in self.snapshots {
             let (from, to) = (self.dir.join(id.file_name()), self.dir.join(id.file_name() + DELETED_SUFFIX));
             match fs::rename_unsynced(&from, &to) {
@@ -42,18 +40,17 @@ impl MetadataLog {
         let segments: Vec<_> = self.log.segment_sizes().collect();
         let start = new_start(&self.snapshots, &segments, self.log.start_offset(), limits, now.wall)?;
         self.log.increment_start_offset(start);
-        let whole = self.log.expired(self.log.end_offset(), now).map_or(0, |expired| expired.segments);
-        let segments = self.log.remove_oldest(whole);
+        let segments = self.log.remove_expired(self.log.end_offset(), now).map(|(segments, _)| segments);
         let (old, kept) = std::mem::take(&mut self.snapshots).into_iter().partition(|s| s.id.end_offset < start);
         self.snapshots = kept;
         let old: Vec<SnapshotFile> = old;
         let snapshots: Vec<_> = old.into_iter().map(|snapshot| snapshot.id).collect();
         tracing::info!(
             "deleting {} segments and {} snapshots of the metadata log; its log start offset is now {start}",
-            segments.len(),
+            segments.as_ref().map_or(0, RemovedSegments::count),
             snapshots.len()
         );
-        Some(Shortening { dir: self.dir.clone(), start, segments, snapshots })
+        Some(Shortening { dir: self.dir.clone(), segments, snapshots })
     }
 }
 

@@ -12,6 +12,7 @@ pub use crate::partition::{PartitionFacts, ReplicationFacts};
 pub use crate::shard::maintenance::stray_logs::StraySummary;
 pub use crate::shard::remote::{RemoteCounts, RemoteFacts, RemoteSizes, RemoteTopicFacts};
 pub use crate::shard::repair::{FaultRecord, ReplicaFaults};
+pub use crate::shard::replicas::{LogWarning, LogWarnings, WarningKind};
 pub use crate::shard::replication::{FetcherFacts, ReplicationStats};
 pub use crate::shard::security::authentication::AuthenticationEvent;
 pub use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, DeadLetterCounts, ShareRequests};

@@ -2,8 +2,9 @@
 
 use super::{ShardProbe, initial_topics, notify};
 use crate::shard::maintenance::{BackupError, stage_backup};
+use crate::shard::repair::{OrderError, ReplicaOrder, perform_order};
 use crate::shard::{Ending, Job, Shard, SharedServices};
-use corelog_base::{TimestampMs, Uuid};
+use corelog_base::{TimestampMs, TopicPartition, Uuid};
 use corelog_protocol::messages::create_topics_request::CreatableTopic;
 use corelog_ring::mailbox::Sender;
 use corelog_ring::runtime;
@@ -48,6 +49,16 @@ impl Handle {
             runtime::spawn(async move { _ = sender.send(stage_backup(&shard, id).await) }).detach();
         }));
         receiver.recv().unwrap_or(Err(BackupError::Stopping))
+    }
+
+    /// Performs an operator's decision about one replica. Blocks.
+    pub fn order_replica(&self, name: TopicPartition, order: ReplicaOrder) -> Result<(), OrderError> {
+        let (sender, receiver) = mpsc::channel();
+        let _ = self.first_core.send(Box::new(move |shard| {
+            let shard = shard.clone();
+            runtime::spawn(async move { _ = sender.send(perform_order(&shard, name, order).await) }).detach();
+        }));
+        receiver.recv().unwrap_or(Err(OrderError::NotOpen))
     }
 
     /// Why the node should not restart in place now. Blocks for at most `timeout`.

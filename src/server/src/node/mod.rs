@@ -23,6 +23,7 @@ mod stop;
 
 pub use crate::shard::ShardStats;
 pub use crate::shard::maintenance::BackupError;
+pub use crate::shard::repair::ReplicaOrder;
 pub use cores::Cores;
 pub use handle::Handle;
 pub use probe::{ShardProbe, WeakShardProbe};

@@ -1,8 +1,10 @@
 //! Lets the simulation read a shard's state. Reading sends no message and wakes no task, so it does not change the run.
 
 use crate::shard::maintenance::stage_backup;
+use crate::shard::repair::{ReplicaOrder, perform_order};
 use crate::shard::{Shard, ShardIndex, ShardStats};
 use corelog_base::TopicIdPartition;
+use corelog_base::TopicPartition;
 use corelog_base::Uuid;
 use corelog_base::invariants::{self, Violation};
 use corelog_cluster::controller::crashes::Incarnation;
@@ -46,6 +48,28 @@ impl ShardProbe {
             invariants::set_strict(false);
             partition.with_log(|log| log.set_inconsistent(Violation("a simulated one")));
             invariants::set_strict(is_strict);
+        });
+    }
+
+    /// The partition and kind of each warning that `/health` would list.
+    pub fn log_warnings(&self) -> Vec<(TopicPartition, &'static str)> {
+        self.0.shared.log_warnings.sample(usize::MAX).into_iter().map(|it| (it.name, it.kind.name())).collect()
+    }
+
+    /// `corelog replica --rebuild`. This sends a message.
+    pub fn rebuild_replica(&self, name: TopicPartition) {
+        self.order(name, ReplicaOrder::Rebuild);
+    }
+
+    /// `corelog replica --accept`. This sends a message.
+    pub fn accept_replica(&self, name: TopicPartition) {
+        self.order(name, ReplicaOrder::Accept);
+    }
+
+    fn order(&self, name: TopicPartition, order: ReplicaOrder) {
+        self.0.post(ShardIndex(0), move |shard| {
+            let shard = shard.clone();
+            runtime::spawn(async move { _ = perform_order(&shard, name, order).await }).detach();
         });
     }
 

@@ -93,6 +93,8 @@ impl Server {
         let services = SharedServices {
             replica_faults: Default::default(),
             stray_logs: Default::default(),
+            log_warnings: Default::default(),
+            held_tombstones: Default::default(),
             has_controller_refused: Default::default(),
             refuses_connections: false.into(),
             request_budget: RequestBudget::new(request_memory),

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
+use corelog_log::gaps::Compaction;
 use corelog_log::{FileRange, Guard, Verification};
 use std::sync::Arc;
 
@@ -169,6 +170,8 @@ pub struct Fetched {
     pub preferred_replica: Option<BrokerId>,
     /// The records are in a closed segment, so waiting for `min_bytes` would add none.
     pub is_catching_up: bool,
+    /// For a follower that is behind, and for a repair.
+    pub compaction: Option<Box<Compaction>>,
 }
 
 impl Fetched {
@@ -185,6 +188,7 @@ impl Fetched {
             aborted: None,
             preferred_replica: None,
             is_catching_up: false,
+            compaction: None,
             current_leader: None,
         }
     }

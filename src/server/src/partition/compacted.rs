@@ -1,65 +1,71 @@
-//! What replication does about compaction. `replication::compaction` has the rules.
+//! What a follower does about the gaps that compaction leaves. `corelog_log::gaps` has the rules.
 
 use super::Partition;
 use super::follower::{FollowerError, LeaderOffsets};
 use super::state::{Role, State};
-use corelog_base::{BrokerId, Instant, Now, Offset};
-use corelog_cluster::replication::{is_within_delete_retention, tombstone_hold};
+use corelog_base::Now;
+use corelog_cluster::replication::assumed_compaction;
 use corelog_log::Truncation;
+use corelog_log::gaps::{Fetch, GapHistory};
 use corelog_record::BatchHeader;
+use corelog_ring::runtime;
+use std::io;
 
 impl Partition {
-    /// From this offset on, the cleaner has to keep tombstones and transaction markers for a follower.
-    pub fn tombstones_needed_from(&self, now: Instant) -> Option<Offset> {
-        let state = self.state.borrow();
-        state.isr()?.catching_up_from(tombstone_hold(state.log.config()), now)
-    }
-
-    /// After [`FollowerError::MayLackTombstones`]: true where the log of `node` is to be discarded now.
-    pub fn start_copy_again(&self, node: BrokerId, now: Instant) -> bool {
-        let mut state = self.state.borrow_mut();
-        let (epoch, electable) = (state.leader_epoch(), is_electable(&state, node));
-        state.copy.start_again(epoch, electable, now)
-    }
-
-    /// Makes a truncation of committed records discard the whole log, where compaction may have removed earlier records in
-    /// their favour. The leader still has those. `cleaned` is the cleaner's checkpoint.
-    pub fn widen_truncation(&self, truncation: Truncation, cleaned: Option<Offset>, node: BrokerId) -> Truncation {
-        let state = self.state.borrow();
-        let Truncation::To(offset) = truncation else { return truncation };
-        let (log, start) = (&state.log, state.log.start_offset());
-        let is_committed = offset < state.high_watermark || Some(offset) < cleaned;
-        // An abort marker in the active segment also lets the cleaner remove records, and the policy may have changed since.
-        let may_be_compacted =
-            state.has_gaps || cleaned > Some(start) || (log.config().compact && offset < log.active_base());
-        let discards = is_committed && may_be_compacted && offset > start && !is_electable(&state, node);
-        if discards { Truncation::StartAt(start) } else { truncation }
+    /// Changes the history of the log's gaps, durably. Must not be dropped before it ends.
+    pub async fn update_gaps(&self, change: impl FnOnce(&mut GapHistory)) -> io::Result<()> {
+        let mut gaps = loop {
+            match self.with_log(|log| log.begin_gaps_update()) {
+                Some(gaps) => break gaps,
+                None => self.replaced.listen().await,
+            }
+        };
+        change(&mut gaps);
+        let (result, gaps) =
+            match self.with_log(|log| (*log.gaps() != gaps && !log.is_offline()).then(|| log.shared_dir())) {
+                Some(dir) => runtime::blocking(move || (gaps.write(&dir), gaps)).await,
+                None => (Ok(()), gaps),
+            };
+        self.with_log(|log| log.end_gaps_update(result.is_ok().then_some(gaps)));
+        self.replaced.notify();
+        result
     }
 }
 
-fn is_electable(state: &State, node: BrokerId) -> bool {
-    state.registration().is_some_and(|it| it.isr.contains(&node) || it.elr.contains(&node))
-}
-
-pub(super) fn is_empty(state: &State) -> bool {
-    state.log.end_offset() <= state.log.local_start_offset()
-}
-
-/// Whether `records`, from which compaction has removed offsets, may be appended.
-pub(super) fn check_gap(state: &State, records: &[u8], leader: LeaderOffsets, now: Now) -> Result<(), FollowerError> {
-    let (log, config) = (&state.log, state.log.config());
-    if is_empty(state) || state.copy.may_pass_gap(state.leader_epoch(), config, now.mono) {
+/// Whether `records` may be appended. `has_gap` says that they lack offsets.
+#[inline]
+pub(super) fn check_gaps(
+    state: &mut State,
+    records: &[u8],
+    has_gap: bool,
+    leader: &LeaderOffsets,
+    now: Now,
+) -> Result<(), FollowerError> {
+    let is_log_empty = state.log.end_offset() <= state.log.local_start_offset();
+    let has_gap = has_gap || std::mem::take(&mut state.is_before_gap);
+    if !has_gap && !is_log_empty && leader.compaction.is_none() {
         return Ok(());
     }
-    if !is_within_delete_retention(log.newest_segment_timestamp(), config, now) {
-        return Err(FollowerError::MayLackTombstones(leader.log_start.max(Offset::ZERO)));
-    }
+    let compaction = leader.compaction.unwrap_or_else(|| assumed_compaction(&state.log, leader.high_watermark, now));
+    check(state, records, Fetch { log_end: state.log.end_offset(), is_log_empty, has_gap, leader: compaction })
+}
+
+#[cold]
+fn check(state: &mut State, records: &[u8], fetch: Fetch) -> Result<(), FollowerError> {
+    let (log, end) = (&state.log, fetch.log_end);
     // A leader that copied a compacted log does not know where in a gap an epoch began, and misses a divergence there.
-    let end = log.end_offset();
     let hides_epoch_start = BatchHeader::of(records)
         .is_some_and(|first| first.base_offset() > end && Some(first.leader_epoch()) != log.epoch_at(end.plus(-1)));
     if hides_epoch_start && matches!(state.role, Role::Follower(None)) && state.high_watermark < end {
         return Err(FollowerError::Truncate(Truncation::To(state.high_watermark)));
     }
-    Ok(())
+    let open_from = log.first_unstable_offset(end).filter(|first| *first < end && log.gaps().misses_tombstones(&fetch));
+    state.is_before_gap = open_from.is_some();
+    let mut gaps = log.gaps().clone();
+    gaps.note_fetch(&fetch);
+    match open_from {
+        Some(first) => Err(FollowerError::MayMissMarker(first)),
+        None if gaps != *log.gaps() => Err(FollowerError::UnrecordedGap(fetch)),
+        None => Ok(()),
+    }
 }

@@ -5,7 +5,8 @@ use super::{Partition, compacted};
 use bytes::Bytes;
 use corelog_base::{LeaderEpoch, Now, Offset, PartitionEpoch};
 use corelog_cluster::replication::FetchPosition;
-use corelog_log::removal::{Cause, Disposal, Reason};
+use corelog_log::gaps::{Compaction, Fetch};
+use corelog_log::removal::Disposal;
 use corelog_log::{AppendError, EpochEnd, FetchedBatches, Truncation};
 use corelog_metadata::{CleanSince, PartitionRegistration};
 use corelog_ring::runtime;
@@ -23,6 +24,8 @@ pub struct LeaderOffsets {
     pub high_watermark: Offset,
     /// Its log start offset.
     pub log_start: Offset,
+    /// A corelog leader tells it to a follower that is behind.
+    pub compaction: Option<Compaction>,
 }
 
 /// Why fetched records were not appended.
@@ -33,9 +36,11 @@ pub enum FollowerError {
     /// DeleteRecords has put the leader's log start offset inside the batch that begins here. The log has to start again
     /// at this offset and take the same records: the leader would refuse a fetch from it.
     StartsInsideBatch(Offset),
-    /// Compaction may have removed tombstones or transaction markers that this log needs. It has to start again at this
-    /// offset, the leader's log start offset.
-    MayLackTombstones(Offset),
+    /// The leader may have removed the marker of the transaction that is open from this offset on. The log has to end before it,
+    /// or the producer's next commit would close it.
+    MayMissMarker(Offset),
+    /// The log's history of gaps has to take this fetch first.
+    UnrecordedGap(Fetch),
     /// The records or the disk.
     Append(AppendError),
 }
@@ -94,14 +99,9 @@ impl Partition {
             return Err(FollowerError::Truncate(Truncation::To(state.high_watermark)));
         }
         let batches = FetchedBatches::scan(records, end, state.leader_epoch());
-        if batches.has_gaps || batches.lacks_records {
-            compacted::check_gap(&state, records, leader, now)?;
-        }
         if batches.len > 0 {
-            let (epoch, was_empty) = (state.leader_epoch(), compacted::is_empty(&state));
+            compacted::check_gaps(&mut state, records, batches.has_gaps || batches.lacks_records, &leader, now)?;
             append(&mut state, records.slice(..batches.len), leader.log_start, now)?;
-            let State { log, copy, .. } = &mut *state;
-            copy.appended(epoch, was_empty, log.end_offset() >= leader.high_watermark, log.config(), now.mono);
         }
         state.has_gaps |= batches.has_gaps;
         if state.has_gaps && batches.len > 0 && state.log.end_offset() >= leader.high_watermark {
@@ -131,16 +131,7 @@ impl Partition {
     pub fn disposal_for(&self, truncation: &Truncation) -> Disposal {
         let clean_since = self.state.borrow().registration().map(|registration| registration.clean_since);
         let is_leader_complete = clean_since.is_some_and(|since| !self.may_have_only_copy(since));
-        match *truncation {
-            Truncation::To(offset)
-                if is_leader_complete && offset.max(self.start_offset()) >= self.high_watermark() =>
-            {
-                Disposal::Delete(Reason::Diverged(offset))
-            }
-            Truncation::StartAt(start) if start >= self.end_offset() => Disposal::Delete(Reason::BelowLogStart(start)),
-            Truncation::StartAfter(ref prefix) => Disposal::Delete(Reason::Uploaded(prefix.end)),
-            Truncation::To(_) | Truncation::StartAt(_) => Disposal::Keep(Cause::Truncation),
-        }
+        self.state.borrow().log.disposal_for(truncation, is_leader_complete.then(|| self.high_watermark()))
     }
 
     /// How often the log was truncated since it was opened. Work that began under another count is void.

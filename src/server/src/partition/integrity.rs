@@ -7,7 +7,7 @@ use corelog_base::local::Event;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_log::{Read, ReadError, ReadPlan};
 use corelog_record::legacy::{LegacyEntry, is_legacy};
-use corelog_record::{BatchError, BatchView};
+use corelog_record::{BatchError, BatchView, HEADER_LEN};
 use corelog_ring::errno;
 use corelog_ring::runtime;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -101,7 +101,6 @@ impl Integrity {
 #[derive(Default)]
 pub(super) struct IntegrityState {
     gaps: Cell<Gaps>,
-    is_under_repair: Cell<bool>,
     /// Since the last period began.
     lowest_read: Cell<Option<Offset>>,
     /// That of the period before, and in how many periods in a row it was the same.
@@ -127,11 +126,6 @@ impl Partition {
 
     pub fn set_gaps(&self, gaps: Gaps) {
         self.integrity.state.gaps.set(gaps);
-    }
-
-    /// Returns whether a repair was running before.
-    pub fn set_under_repair(&self, is_under_repair: bool) -> bool {
-        self.integrity.state.is_under_repair.replace(is_under_repair)
     }
 
     /// Asks for a verification of these offsets.
@@ -174,20 +168,36 @@ impl Partition {
     }
 
     /// For another replica's repair, whatever the role of this one: records that begin with the first intact batch from
-    /// `offset` on. They are empty if there is none.
-    pub async fn read_intact(&self, mut offset: Offset) -> Result<Bytes, ReadError> {
-        let generation = self.settled_generation().await;
-        let mut records = self.read_bytes(offset).await.map(|(_, bytes)| bytes).unwrap_or_default();
-        if !BatchView::parse_checked(&records).is_ok_and(|batch| batch.header().base_offset() == offset) {
-            // A gap or damage: the index and the batches' lengths are no guide.
-            records.clear();
-        }
+    /// `offset` on. They are empty if there is none. Also says whether damage may have left a gap before or between them.
+    pub async fn read_intact(&self, mut offset: Offset) -> Result<(Bytes, bool), ReadError> {
+        let (generation, mut is_doubtful) = (self.settled_generation().await, false);
+        // After a gap or damage, the index and the batches' lengths are no guide.
+        let mut records = self.read_exactly_from(offset).await.unwrap_or_default();
         while records.is_empty() && offset < self.written_offset() {
             let segment = self.with_log(|log| log.repair_segment(offset));
             let from = std::mem::replace(&mut offset, segment.end());
-            records = runtime::blocking(move || segment.read_intact(from, VERIFY_BYTES as usize)).await?.into();
+            let (found, is_damaged) =
+                runtime::blocking(move || segment.read_intact(from, VERIFY_BYTES as usize)).await?;
+            // Recovery leaves holes at the ends of segments.
+            is_doubtful |= is_damaged || (found.is_empty() && self.with_log(|log| log.is_damaged()));
+            records = found.into();
         }
-        if self.with_log(|log| log.generation() == generation) { Ok(records) } else { Err(ReadError::Offline) }
+        if self.with_log(|log| log.generation() == generation) {
+            Ok((records, is_doubtful))
+        } else {
+            Err(ReadError::Offline)
+        }
+    }
+
+    /// The batches from `offset` on, if an intact one begins there, or directly follows one that ends there.
+    async fn read_exactly_from(&self, offset: Offset) -> Option<Bytes> {
+        let (_, records) = self.read_bytes(offset).await.ok()?;
+        if BatchView::parse_checked(&records).ok()?.header().base_offset() == offset {
+            return Some(records);
+        }
+        let (_, earlier) = self.read_bytes(offset.plus(-1)).await.ok()?;
+        let previous = BatchView::parse_checked(&earlier).ok().filter(|it| it.header().next_offset() == offset)?;
+        (earlier[previous.bytes().len()..].get(..HEADER_LEN) == records.get(..HEADER_LEN)).then_some(records)
     }
 
     /// Reads the batches from `offset` on and checks them.

@@ -206,6 +206,7 @@ fn told(state: &State, reader: Reader) -> Fetched {
         current_leader: None,
         preferred_replica: None,
         is_catching_up: false,
+        compaction: None,
     }
 }
 

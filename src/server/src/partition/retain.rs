@@ -42,6 +42,11 @@ impl Partition {
         until.filter(|_| before.is_none())
     }
 
+    /// The base offset of the oldest segment.
+    pub fn first_segment(&self) -> Offset {
+        self.state.borrow().log.segment_sizes().next().map_or(Offset::ZERO, |(base, _)| base)
+    }
+
     /// The oldest segments that may go now.
     pub fn expired(&self, now: Now) -> Option<Expired> {
         let state = self.state.borrow();

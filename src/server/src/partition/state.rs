@@ -4,7 +4,7 @@ use super::acks::Acks;
 use super::follower::LeaderOffsets;
 use corelog_base::invariants::{self, Violation, require};
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
-use corelog_cluster::replication::{Isr, LogCopy};
+use corelog_cluster::replication::Isr;
 use corelog_log::{FirstSequence, Log};
 use corelog_metadata::{CleanSince, LeaderRecoveryState, PartitionRegistration};
 use std::sync::Arc;
@@ -48,8 +48,8 @@ pub struct State<A = Acks> {
     is_in_isr: bool,
     /// The last leader epoch in which this replica was in the ISR, or the leader found no divergence.
     matched_in: LeaderEpoch,
-    /// Decides whether this follower may append such batches.
-    pub copy: LogCopy,
+    /// This follower has truncated an open transaction because of a gap, which the next response may not reach.
+    pub is_before_gap: bool,
     registration: Option<Arc<PartitionRegistration>>,
 }
 
@@ -72,7 +72,7 @@ impl<A> State<A> {
             is_restored: self.is_restored,
             is_in_isr: self.is_in_isr,
             matched_in: self.matched_in,
-            copy: self.copy,
+            is_before_gap: self.is_before_gap,
             registration: self.registration,
         };
         (state, self.acks)
@@ -99,7 +99,7 @@ impl State {
             is_restored: false,
             is_in_isr: false,
             matched_in: LeaderEpoch(0),
-            copy: LogCopy::default(),
+            is_before_gap: false,
             registration: None,
         }
     }
@@ -173,11 +173,7 @@ impl State {
         self.log.note_epoch(registration.leader_epoch, end);
         // After a restart in place the epoch has begun earlier.
         let start = self.log.epochs().latest().map_or(end, |epoch| epoch.start);
-        let mut isr = Isr::new(registration, start, now);
-        if self.registration.is_none() && end > self.log.start_offset() {
-            isr.assume_catching_up(now);
-        }
-        self.role = Role::Leader(isr);
+        self.role = Role::Leader(Isr::new(registration, start, now));
     }
 
     pub fn registration(&self) -> Option<&PartitionRegistration> {

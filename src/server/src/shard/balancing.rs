@@ -91,7 +91,10 @@ impl Balancing {
             let Step { changes, status } = step;
             let is_busy =
                 !changes.is_empty() || *status.state == *State::Moving.name() || markers.has(&Marker::Rebalance);
-            if shard.control.decide(|_, latest, _| apply_balancer_changes(latest, &image, changes, node)).await? {
+            let applied = shard.control.decide(|active, latest, _| {
+                apply_balancer_changes(latest, &image, changes, node, &active.differing_logs)
+            });
+            if applied.await? {
                 self.publish(status);
             }
             runtime::sleep(pause).await;

@@ -1,9 +1,9 @@
 //! Handles log directory failures and fatal errors.
 
 use super::changes::change_metadata;
+use super::replicas::{Retirement, retire};
 use super::{CONTROLLER, Shard, ShardIndex};
 use crate::partition::Partition;
-use corelog_base::ErrorCode;
 use corelog_cluster::controller::change_log_dirs;
 use corelog_ring::runtime;
 use std::io;
@@ -107,11 +107,7 @@ pub(super) fn take_dir_offline(shard: &Rc<Shard>, dir: &PathBuf) {
         let inside = partition.with_log(|log| log.dir().parent() == Some(dir));
         if inside {
             partition.with_log(|log| log.set_offline());
-            shard.partitions.borrow_mut().remove(&partition.id);
-            shard.offline.borrow_mut().insert(partition.id);
-            shard.stats.produced.keep(&partition);
-            partition.close(ErrorCode::KafkaStorageError);
-            shard.replication.fetchers.assign(shard, partition.id);
+            drop(retire(shard, partition.id, Retirement::Offline));
         }
     }
     shard.coordinators.follow_leadership(shard);

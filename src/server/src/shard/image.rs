@@ -40,7 +40,7 @@ impl Shard {
             reassigned.extend((!is_replica).then(|| (id, name.clone())));
             match self.partition(&id) {
                 Some(partition) => self.replication.apply_registration(self, &partition, registration),
-                None if !is_replica || (self.is_member() && self.offline.borrow().contains(&id)) => {}
+                None if !is_replica || (self.is_member() && self.replicas.is_offline(&id)) => {}
                 None => gained.push((id, name, registration)),
             }
         }
@@ -76,7 +76,7 @@ impl Shard {
         // By id: a partition that the stop closes meanwhile must not be held.
         let changed: HashSet<_> = topics.iter().filter_map(|name| Some(image.topic_by_name(name)?.id)).collect();
         let ids: Vec<_> =
-            self.partitions.borrow().keys().filter(|id| all || changed.contains(&id.topic_id)).copied().collect();
+            self.replicas.open().keys().filter(|id| all || changed.contains(&id.topic_id)).copied().collect();
         for (done, id) in ids.into_iter().enumerate() {
             let Some(partition) = self.partition(&id) else { continue };
             let topic = &partition.name.topic;

@@ -31,6 +31,7 @@ pub mod registry;
 pub mod remote;
 mod removal;
 pub mod repair;
+pub mod replicas;
 pub mod replication;
 mod requester;
 pub mod security;
@@ -62,11 +63,10 @@ pub use slots::Slots;
 pub use stats::{ApiStats, Counted, Fetches, Produces, RequestKind, RequestTimes, ShardStats};
 pub use waits::{ChangedShards, FetchWait};
 
-use crate::partition::Partition;
 use crate::telemetry::{Telemetry, TelemetryConfig};
+use corelog_base::Now;
 use corelog_base::local::Event;
 use corelog_base::state_budget::StateKind;
-use corelog_base::{IdMap, Now, TopicIdPartition};
 use corelog_config::{LiveSettings, Role};
 use corelog_log::LogConfig;
 use corelog_metadata::MetadataImage;
@@ -74,7 +74,7 @@ use corelog_ring as ring;
 use corelog_ring::mailbox::Sender;
 use fetch_session::SessionCache;
 use std::cell::{Ref, RefCell};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -108,8 +108,7 @@ pub(crate) struct Shard {
     image: RefCell<Arc<MetadataImage>>,
     live: RefCell<Arc<LiveSettings>>,
     last_log_config: RefCell<Arc<LogConfig>>,
-    partitions: RefCell<IdMap<TopicIdPartition, Rc<Partition>>>,
-    offline: RefCell<HashSet<TopicIdPartition>>,
+    replicas: replicas::Replicas,
     /// Which cores own the partitions, and their moves.
     pub placement: placement::Placement,
     /// Moves of logs between directories.
@@ -183,8 +182,7 @@ impl Shard {
             image: RefCell::new(image),
             live: RefCell::new(Arc::new(live)),
             last_log_config: RefCell::default(),
-            partitions: RefCell::default(),
-            offline: RefCell::default(),
+            replicas: replicas::Replicas::default(),
             maintenance: maintenance::Maintenance::default(),
             replication: replication::Replication::default(),
             remote: remote::Remote::default(),

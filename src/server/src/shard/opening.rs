@@ -38,7 +38,7 @@ pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: 
     for (gained, settings) in with_settings(shard, image, gained) {
         if shard.shared.log_dirs.is_missing(&gained.0) {
             // The start told how many there are.
-            shard.offline.borrow_mut().insert(gained.0);
+            shard.replicas.set_offline(gained.0);
             continue;
         }
         if shard.shared.lacks_remote_tier(image, &gained.1.topic) {
@@ -46,7 +46,7 @@ pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: 
             let unrecovered = shard.shared.log_dirs.of_partition(&gained.1).filter(|dir| !dir.was_clean());
             unrecovered.into_iter().for_each(LogDir::leave_unclean);
             repair::set_fault(shard, gained.0, &gained.1, ReplicaFault::Tiered, TIERED_CAUSE);
-            shard.offline.borrow_mut().insert(gained.0);
+            shard.replicas.set_offline(gained.0);
             continue;
         }
         if let Some(log) = shard.shared.log_dirs.take_opened(&gained.0) {
@@ -104,7 +104,13 @@ fn with_settings(shard: &Shard, image: &MetadataImage, gained: Vec<Gained>) -> V
 
 fn wanted_log(shard: &Shard, (id, name, registration): &Gained, settings: &TopicConfig) -> Wanted {
     let directory = registration.directory_of(shard.shared.identity.node_id);
-    Wanted { id: *id, name: name.clone(), directory, config: shard.log_config(settings) }
+    Wanted {
+        id: *id,
+        name: name.clone(),
+        directory,
+        config: shard.log_config(settings),
+        is_replicated: registration.replicas.len() > 1,
+    }
 }
 
 fn insert(shard: &Rc<Shard>, (id, name, registration): Gained, settings: &TopicConfig, log: Log) {
@@ -122,8 +128,7 @@ fn insert(shard: &Rc<Shard>, (id, name, registration): Gained, settings: &TopicC
         partition.set_restored();
     }
     shard.replication.apply_registration(shard, &partition, registration);
-    shard.offline.borrow_mut().remove(&id);
-    shard.partitions.borrow_mut().insert(id, partition.clone());
+    shard.replicas.insert(partition.clone());
     shard.maintenance.full_disks.forget(&id);
     repair::note_opened(shard, &partition);
     shard.log_dir_mover.note_opened(shard, &partition);
@@ -150,5 +155,5 @@ fn open_failed(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, e
     if let Some(dir) = full_dir {
         shard.maintenance.full_disks.wait_for_space(shard, id, dir);
     }
-    shard.offline.borrow_mut().insert(id);
+    shard.replicas.set_offline(id);
 }

@@ -12,20 +12,20 @@ use std::rc::Rc;
 
 /// Prepares the use of these partitions: see [`corelog_ring::prefetch`].
 pub fn prefetch_partitions(shard: &Shard, ids: impl Iterator<Item = (TopicIdPartition, Access)>) {
-    let partitions = shard.partitions.borrow();
+    let partitions = shard.replicas.open();
     prefetch_all(ids.filter_map(|(id, access)| Some((partitions.get(&id)?, access))));
 }
 
 impl Shard {
     /// The partition when this core owns it and has it open.
     pub fn partition(&self, id: &TopicIdPartition) -> Option<Rc<Partition>> {
-        self.partitions.borrow().get(id).cloned()
+        self.replicas.open().get(id).cloned()
     }
 
     /// The error for a partition that is not open here: its disk failed, it is being opened or
     /// deleted, or it does not exist.
     pub fn why_absent(&self, id: &TopicIdPartition) -> ErrorCode {
-        if self.offline.borrow().contains(id) {
+        if self.replicas.is_offline(id) {
             ErrorCode::KafkaStorageError
         } else if self.image().partition(id).is_some() {
             ErrorCode::NotLeaderOrFollower
@@ -141,11 +141,11 @@ impl Shard {
 
     /// How many partitions of this core are on a failed directory.
     pub fn offline_partitions(&self) -> usize {
-        self.offline.borrow().len()
+        self.replicas.offline_count()
     }
 
     /// Partitions open on this core.
     pub fn open_partitions(&self) -> Vec<Rc<Partition>> {
-        self.partitions.borrow().values().cloned().collect()
+        self.replicas.open().values().cloned().collect()
     }
 }

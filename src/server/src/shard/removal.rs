@@ -6,6 +6,7 @@
 use super::Shard;
 use super::maintenance::housekeeping::write_checkpoints;
 use super::maintenance::stray_logs;
+use super::replicas::{Retirement, retire};
 use super::stop::RELEASE_TRIES;
 use crate::partition::Partition;
 use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition};
@@ -19,7 +20,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The partitions of deleted topics whose name belongs to a new topic in `image`.
 pub(super) fn replaced<'a>(
@@ -37,32 +38,18 @@ pub(super) async fn remove(
 ) {
     let mut removed = Vec::new();
     for (id, name) in replicas {
-        let was_offline = shard.offline.borrow_mut().remove(&id);
-        shard.maintenance.full_disks.forget(&id);
-        let partition = shard.partitions.borrow_mut().remove(&id);
-        if let Some(partition) = &partition {
-            shard.replication.fetchers.assign(shard, id);
-            shard.log_dir_mover.cancel(&id);
-            partition.close(error);
-            shard.stats.produced.keep(partition);
+        if shard.replicas.is_offline(&id) || shard.replicas.open().contains_key(&id) {
+            removed.push((id, name, retire(shard, id, Retirement::Removed(error))));
         }
         if shard.borrow_image().topic_by_id(&id.topic_id).is_none() {
             shard.stats.produced.forget(id.topic_id);
-        }
-        if was_offline || partition.is_some() {
-            shard.shared.replica_faults.remove(&id);
-            removed.push((id, name, partition));
         }
     }
     if removed.is_empty() {
         return;
     }
-    shard.maintenance.replicas_removed.notify();
-    for (id, name, partition) in removed {
-        // Compaction, index repair and moves between log dirs work on paths without holding the partition.
-        while shard.maintenance.cleaner.is_busy(&id) {
-            runtime::sleep(POLL_INTERVAL).await;
-        }
+    for (id, name, (partition, lease)) in removed {
+        lease.granted().await;
         let clean_since = shard.with_image(|image| image.partition(&id).map(|it| it.clean_since));
         let removal = match &partition {
             Some(open) if clean_since.is_some_and(|since| open.may_have_only_copy(since)) => Removal::Keep,
@@ -72,6 +59,8 @@ pub(super) async fn remove(
         if let Some(partition) = partition {
             until_unused(partition).await;
         }
+        // A job may have added one while it ended.
+        shard.shared.log_warnings.forget(&id);
         delete(shard, id, name, removal).await;
     }
     write_checkpoints(shard).await;

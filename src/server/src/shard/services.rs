@@ -3,8 +3,10 @@
 use super::Job;
 use super::fetch_session::SessionLocations;
 use super::maintenance::stray_logs::StrayLogs;
+use super::maintenance::tombstones::HeldTombstones;
 use super::remote::RemoteLogs;
 use super::repair::ReplicaFaults;
+use super::replicas::LogWarnings;
 use super::security::connection_limits::ConnectionLimits;
 use super::share::DeadLetterSlots;
 use super::slots::Slots;
@@ -68,6 +70,10 @@ pub struct SharedServices {
     pub replica_faults: ReplicaFaults,
     /// What was set aside in the log directories.
     pub stray_logs: StrayLogs,
+    /// Logs that serve, but need an operator.
+    pub log_warnings: LogWarnings,
+    /// What compaction keeps for replicas that are out of sync.
+    pub held_tombstones: HeldTombstones,
     /// True on a member while a disk blocks it.
     pub refuses_connections: AtomicBool,
     /// A request of any core got NOT_CONTROLLER until its timeout, and the observer has not reconnected since.

@@ -1,6 +1,7 @@
 //! A core's part of stopping: no more requests, everything accepted written, logs closed.
 
 use super::failure::disk_failed;
+use super::replicas::{Retirement, retire};
 use super::{Ending, Shard};
 use crate::partition::Partition;
 use corelog_base::local::Event;
@@ -60,7 +61,8 @@ impl Shard {
     /// Writes what every log of this core accepted and gives the logs, with their high watermarks, to be closed. The
     /// directory of one that is not let go of is left unclean.
     pub async fn release_logs(self: &Rc<Self>) -> Vec<(Box<Log>, Offset)> {
-        let partitions: Vec<Rc<Partition>> = self.partitions.borrow_mut().drain().map(|(_, p)| p).collect();
+        let partitions = self.open_partitions();
+        partitions.iter().for_each(|partition| drop(retire(self, partition.id, Retirement::Shutdown)));
         // Their files were not looked at.
         for id in self.maintenance.full_disks.take_waiting() {
             let image = self.image();

@@ -6,6 +6,7 @@ pub mod doctor;
 pub mod dump_log;
 pub mod env_properties;
 pub mod replay_journal;
+pub mod replica;
 pub mod restart;
 pub mod shell_files;
 pub mod size;

@@ -72,7 +72,7 @@ impl Draft {
         change.update_elr();
         change.update_directories();
         change.note_lost_records();
-        change.elect(id.partition);
+        change.elect(id);
         let record = change.record();
         let is_changed = record != PartitionChangeRecord::default();
         if is_changed {
@@ -216,7 +216,7 @@ impl PartitionChange<'_> {
             && broker.is_some_and(|broker| broker.is_online(self.target.directory_of(id)))
     }
 
-    fn clean_leader(&self) -> Option<BrokerId> {
+    fn clean_leader(&self, partition: &TopicIdPartition) -> Option<BrokerId> {
         let target = &self.target;
         // A repaired replica joins the ISR before it reports its directory again, and can be left alone there.
         let is_stranded =
@@ -226,7 +226,8 @@ impl PartitionChange<'_> {
         let candidates = preferred.into_iter().chain([&self.current.leader]).chain(&target.replicas);
         let is_marked = self.current.leader == BrokerId::NONE && target.recovery == LeaderRecoveryState::Recovering;
         let is_in_doubt = |id: &BrokerId| is_marked && target.isr.contains(id) && self.reports_log_end(*id);
-        candidates.copied().find(|id| complete.contains(id) && self.can_lead(*id) && !is_in_doubt(id))
+        let mut able = candidates.copied().filter(|id| complete.contains(id) && self.can_lead(*id) && !is_in_doubt(id));
+        able.clone().find(|id| !self.draft.differing_logs.contains(*id, partition)).or_else(|| able.next())
     }
 
     /// When no replica is known to be complete, a last leader that cannot report its log has most likely lost least.
@@ -243,8 +244,8 @@ impl PartitionChange<'_> {
         last_leader.into_iter().chain(&self.best_log).chain(any).copied().find(|id| self.can_lead(*id))
     }
 
-    fn elect(&mut self, index: i32) {
-        let (clean, has_elr) = (self.clean_leader(), self.has_elr());
+    fn elect(&mut self, id: TopicIdPartition) {
+        let (clean, has_elr, index) = (self.clean_leader(&id), self.has_elr(), id.partition);
         let leader = clean.or_else(|| self.unclean_leader());
         let (current, target) = (self.current, &mut self.target);
         target.leader = leader.unwrap_or(BrokerId::NONE);

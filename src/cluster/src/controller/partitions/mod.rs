@@ -3,6 +3,7 @@
 pub mod alter_partition;
 pub mod balancing;
 pub mod change;
+pub mod differing_logs;
 pub mod directories;
 pub mod elections;
 pub mod reassignment;

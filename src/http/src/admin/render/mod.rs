@@ -117,7 +117,11 @@ pub(super) async fn scrape(admin: &Rc<Admin>, gzip: bool) -> Body {
     // Not on a background thread, which could be preempted while it holds a lock that cores take.
     let quotas = shared.quotas.usage(quotas::LISTED_MAX, clock::mono());
     let audit = shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default();
-    let replica_faults = replica_faults::FaultCounts::of(&shared.replica_faults);
+    let replica_faults = replica_faults::FaultCounts::of(
+        &shared.replica_faults,
+        &shared.log_warnings,
+        shared.held_tombstones.bytes_by_broker(&image),
+    );
     let strays = shared.stray_logs.summary(0);
     let remote = monitor.remote_storage();
     let failed_services = monitor.failed_services();

@@ -2,6 +2,7 @@
 
 use super::support::*;
 use crate::cleaner::CleanError;
+use crate::cleaner::TombstoneHold;
 use crate::format::files::FileKind;
 use crate::format::txn_index::{self, AbortedTxn};
 use crate::{AppendOrigin, Log};
@@ -89,18 +90,22 @@ fn a_tombstone_outlives_its_first_round_by_delete_retention() {
 }
 
 #[test]
-fn expired_tombstones_and_markers_stay_from_the_offset_that_a_follower_needs() {
-    let (_dir, mut log) = empty_log();
-    put(&mut log, &[("fetched", None)]);
-    put(&mut log, &[("needed", None)]);
-    append_coordinated(&mut log, marker(7, true));
-    let mut cleaned = None;
-    for (now, needed_from, left) in [(NOW_MS, None, 3), (NOW_MS + DAY, Some(Offset(1)), 2), (NOW_MS + DAY, None, 0)] {
+fn expired_tombstones_and_markers_are_held_within_the_bounds_in_time_and_bytes() {
+    // The hold, and then the records that are left, and the offset after the last that went.
+    for (ms, bytes, left, removed_before) in [(1001, 1000, 3, 0), (1000, 1000, 0, 4), (1001, 100, 1, 4), (0, 0, 0, 4)] {
+        let (_dir, mut log) = empty_log();
+        put(&mut log, &[("a", Some("old"))]);
+        put(&mut log, &[("a", None)]);
+        put(&mut log, &[("b", None)]);
+        append_coordinated(&mut log, marker(7, true));
         roll(&mut log);
-        let mut plan = plan(&log, cleaned, now);
-        plan.tombstones_needed_from = needed_from;
-        cleaned = Some(run(&mut log, plan).unwrap().0);
-        assert_eq!(seen(&mut log).iter().filter(|record| record.offset < 3).count(), left);
+        let cleaned = clean(&mut log, None, NOW_MS);
+        roll(&mut log);
+        let mut plan = plan(&log, Some(cleaned), NOW_MS + DAY + 1000);
+        plan.hold = TombstoneHold { ms, bytes };
+        let (_, stats) = run(&mut log, plan).unwrap();
+        assert_eq!(seen(&mut log).iter().filter(|record| record.offset < 4).count(), left);
+        assert_eq!((stats.tombstones_removed_before, stats.held_bytes > 0), (Offset(removed_before), left > 0));
     }
 }
 

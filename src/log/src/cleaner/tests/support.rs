@@ -93,7 +93,7 @@ pub fn plan(log: &Log, cleaned: Option<Offset>, now_ms: i64) -> RoundPlan {
         active_base: log.active_base(),
         range: range_of(log, cleaned, now_ms),
         producers: last_records(log.producers()),
-        tombstones_needed_from: None,
+        hold: Default::default(),
         now: TimestampMs(now_ms),
         map_bytes: 1 << 20,
         load_factor: 0.9,

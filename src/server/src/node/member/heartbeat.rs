@@ -2,12 +2,14 @@
 
 use super::lifecycle::Request;
 use super::{Member, registration};
+use crate::shard::replicas::WarningKind;
 use crate::shard::{ControllerChannel, Ending, local_controller_facts};
 use corelog_base::{ErrorCode, Instant, Uuid};
 use corelog_cluster::peer::{PeerError, before};
 use corelog_log::directories::dir::LogDir;
 use corelog_metadata::features::METADATA_VERSION_CORDONING;
 use corelog_protocol::messages::extended::BrokerHeartbeatRequest;
+use corelog_protocol::messages::extended::broker_heartbeat_request::DifferingLog;
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::rc::Rc;
@@ -88,6 +90,7 @@ impl Sender {
                     log_ends: self.member.log_ends.take_answers(),
                     refusing_brokers: self.member.crash_watch.refusing_brokers(),
                     load: self.member.load.measured.take(),
+                    differing_logs: self.differing_logs(),
                 };
                 self.heartbeat(&request).await
             }
@@ -115,6 +118,11 @@ impl Sender {
         shard.cluster.set_broker_epoch(shard, response.broker_epoch);
         lifecycle.borrow_mut().registered(response.broker_epoch, clock::mono());
         Ok(())
+    }
+
+    fn differing_logs(&self) -> Vec<DifferingLog> {
+        let ids = self.member.shard.shared.log_warnings.partitions(WarningKind::MayDiffer);
+        ids.into_iter().map(|id| DifferingLog { topic_id: id.topic_id, partition_index: id.partition }).collect()
     }
 
     async fn heartbeat(&mut self, request: &BrokerHeartbeatRequest) -> Result<(), RequestError> {

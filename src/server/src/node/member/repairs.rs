@@ -93,10 +93,7 @@ fn next_repair(
     let (topic, partition) = image.topic_by_id(&id.topic_id).zip(image.partition(&id))?;
     let is_tiered = shard.shared.lacks_remote_tier(image, &topic.name);
     let repair = ReplicaStanding::of(image, partition, node).next_repair(fault, is_tiered)?;
-    let is_blocked = dir_of(shard, image, id).is_some_and(|dir| {
-        let has_room = !dir.health().is_full() && shard.shared.stray_logs.has_room(dir);
-        dir.health().has_failed() || dir.health().is_stalled() || (!has_room && repair == Repair::Rebuild)
-    });
+    let is_blocked = dir_of(shard, image, id).is_some_and(|dir| dir.health().has_failed() || dir.health().is_stalled());
     (!is_blocked).then_some((repair, partition.partition_epoch))
 }
 

@@ -4,7 +4,8 @@ use super::*;
 use crate::partition::{FollowerError, LeaderOffsets};
 use bytes::Bytes;
 use corelog_base::{ProducerEpoch, ProducerId};
-use corelog_log::removal::{Cause, Disposal, Reason};
+use corelog_log::gaps::Compaction;
+use corelog_log::removal::{Cause, Disposal};
 use corelog_log::test_support::idempotent;
 use corelog_log::{AppendOrigin, EpochEnd, Truncation};
 use corelog_protocol::messages::PartitionChangeRecord;
@@ -39,7 +40,7 @@ fn batches(of: &[(i64, i32)]) -> Bytes {
 }
 
 async fn replicate(partition: &Rc<Partition>, records: Bytes, high_watermark: i64) -> Result<usize, FollowerError> {
-    let leader = LeaderOffsets { high_watermark: Offset(high_watermark), log_start: Offset(0) };
+    let leader = LeaderOffsets { high_watermark: Offset(high_watermark), log_start: Offset(0), compaction: None };
     let appended = partition.append_fetched(&records, leader, now());
     partition.clone().write_accepted().await.unwrap();
     appended
@@ -145,16 +146,15 @@ fn an_election_waits_for_the_truncation_under_way() {
 
 #[test]
 fn records_above_the_high_watermark_are_deleted_only_after_clean_elections() {
-    let deleted = Disposal::Delete(Reason::Diverged(Offset(1)));
-    for (leader_recovery_state, disposal) in [(0, deleted), (1, Disposal::Keep(Cause::Truncation))] {
+    for (leader_recovery_state, is_kept) in [(0, false), (1, true)] {
         with_follower(i64::MAX, async |follower| {
             replicate(&follower, batches(&[(0, 5), (1, 5)]), 1).await.unwrap();
             let change =
                 PartitionChangeRecord { leader: 2, isr: Some(vec![2]), leader_recovery_state, ..Default::default() };
             let registration = Arc::new(follower.state.borrow().registration().unwrap().merged(&change));
             follower.apply(registration.clone(), NODE, now().mono);
-            assert_eq!(follower.disposal_for(&Truncation::To(Offset(1))), disposal);
-            assert_eq!(follower.may_have_only_copy(registration.clean_since), disposal != deleted);
+            assert_eq!(follower.disposal_for(&Truncation::To(Offset(1))) == Disposal::Keep(Cause::Truncation), is_kept);
+            assert_eq!(follower.may_have_only_copy(registration.clean_since), is_kept);
             replicate(&follower, Bytes::new(), 2).await.unwrap();
             assert!(!follower.may_have_only_copy(registration.clean_since), "the leader has found no divergence");
         });
@@ -223,7 +223,7 @@ fn a_log_that_diverges_below_the_leaders_start_offset_starts_again() {
         for _ in 0..2 {
             batch.append(now().wall, None, Some(b"value"), &[]);
         }
-        let leader = LeaderOffsets { high_watermark: Offset(3), log_start: Offset(2) };
+        let leader = LeaderOffsets { high_watermark: Offset(3), log_start: Offset(2), compaction: None };
         let appended = follower.append_fetched(&batch.build(), leader, now());
         assert!(matches!(appended, Err(FollowerError::StartsInsideBatch(Offset(1)))), "{appended:?}");
     });
@@ -241,13 +241,22 @@ fn a_follower_that_stays_behind_is_removed_although_the_partition_no_longer_chan
 }
 
 #[test]
-fn a_log_that_was_ever_cleaned_is_copied_again_when_it_loses_committed_records() {
+fn a_follower_passes_a_removed_marker_only_without_open_transactions_and_after_it_has_recorded_that() {
     with_follower(i64::MAX, async |follower| {
-        replicate(&follower, batches(&[(0, 5), (1, 5), (2, 5)]), 2).await.unwrap();
-        let outside_the_isr = corelog_base::BrokerId(3);
-        let widen = |to, cleaned| follower.widen_truncation(Truncation::To(Offset(to)), cleaned, outside_the_isr);
-        assert_eq!(widen(1, Some(Offset(1))), Truncation::StartAt(Offset::ZERO));
-        assert_eq!(widen(2, Some(Offset(1))), Truncation::To(Offset(2)));
-        assert_eq!(widen(1, None), Truncation::To(Offset(1)));
+        let open = BatchBuilder::new(Offset(1)).leader_epoch(LeaderEpoch(5));
+        let mut open = open.producer(ProducerId(7), ProducerEpoch(0), 0).transactional();
+        open.append(now().wall, None, Some(b"aborted"), &[]);
+        replicate(&follower, batches(&[(0, 5)]), 2).await.unwrap();
+        replicate(&follower, Bytes::from_iter(open.build()), 2).await.unwrap();
+        let compaction =
+            Compaction { started_before: Offset(8), finished_before: Offset(8), tombstones_removed_before: Offset(3) };
+        let leader = LeaderOffsets { high_watermark: Offset(9), log_start: Offset(0), compaction: Some(compaction) };
+        let fetch = || follower.append_fetched(&batches(&[(8, 5)]), leader, now());
+
+        assert!(matches!(fetch(), Err(FollowerError::MayMissMarker(Offset(1)))));
+        follower.truncate(Truncation::To(Offset(1)), Disposal::Keep(Cause::MissedTombstones)).await.unwrap();
+        let Err(FollowerError::UnrecordedGap(gap)) = fetch() else { panic!("the gap was not reported") };
+        follower.update_gaps(|gaps| gaps.note_fetch(&gap)).await.unwrap();
+        assert!(fetch().is_ok() && follower.with_log(|log| log.gaps().may_differ));
     });
 }

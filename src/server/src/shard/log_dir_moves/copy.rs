@@ -66,12 +66,13 @@ impl Copier {
 
     /// Ends early with the move.
     pub async fn sleep(&self, pause: Duration) {
-        let ended = async {
-            while self.partition().is_ok() {
-                or(self.shard.until_stopping(), self.shard.log_dir_mover.freed.listen()).await;
-            }
-        };
-        or(runtime::sleep(pause), ended).await;
+        or(runtime::sleep(pause), self.until_ended()).await;
+    }
+
+    pub async fn until_ended(&self) {
+        while self.partition().is_ok() {
+            or(self.shard.until_stopping(), self.shard.log_dir_mover.freed.listen()).await;
+        }
     }
 
     /// Runs a job on the log's present files. `None` where retention has deleted one under it.

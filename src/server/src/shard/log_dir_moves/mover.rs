@@ -8,12 +8,12 @@ use crate::partition::Partition;
 use crate::shard::changes::change_metadata;
 use crate::shard::failure::dir_failed;
 use crate::shard::maintenance::stray_logs;
+use crate::shard::replicas::{Job, Lease};
 use crate::shard::{CONTROLLER, Shard, ShardIndex};
 use corelog_base::local::Event;
 use corelog_base::{ErrorCode, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::controller::assign_directory;
 use corelog_log::directories::log_copy::{CopyError, LogCopy};
-use corelog_log::removal::Reason;
 use corelog_ring::{errno, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
@@ -22,8 +22,6 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A log that is being compacted is waited for.
-const CLEANER_PAUSE: Duration = Duration::from_millis(50);
 /// Between two attempts that lack space or descriptors.
 const RETRY_MIN: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(8);
@@ -99,9 +97,9 @@ impl Mover {
         };
         set_aside_unfinished(shard, &partition.name, other);
         // Compaction would make the log differ from what is copied already.
-        let is_paused = resumed.is_some() && shard.maintenance.cleaner.pause(id);
+        let lease = resumed.is_some().then(|| shard.replicas.leases.request(id, Job::LogDirMove));
         let copy = LogCopy::new(partition.name.clone(), &dirs.dirs()[target], resumed.map(|(_, path)| path));
-        runtime::spawn_background(run_move(Copier::new(shard, &partition, one, copy), is_paused)).detach();
+        runtime::spawn_background(run_move(Copier::new(shard, &partition, one, copy), lease)).detach();
         Ok(())
     }
 
@@ -172,12 +170,11 @@ fn set_aside_unfinished(shard: &Rc<Shard>, name: &TopicPartition, unfinished: Op
     .detach();
 }
 
-/// `is_paused`: this move has paused the log's compaction.
-async fn run_move(copier: Copier, mut is_paused: bool) {
+async fn run_move(copier: Copier, mut lease: Option<Lease>) {
     let (shard, id, name) = (copier.shard.clone(), copier.id, copier.name.clone());
     let mut pause = RETRY_MIN;
     let ended = loop {
-        let ended = attempt(&copier, &mut is_paused).await;
+        let ended = attempt(&copier, &mut lease).await;
         if let Some(target) = copier.progress.target_after_swap.take().filter(|_| !copier.progress.cancelled.get())
             && let Err(error) = shard.log_dir_mover.start(&shard, id, target)
         {
@@ -192,8 +189,8 @@ async fn run_move(copier: Copier, mut is_paused: bool) {
                 }
                 if errno::is_disk_full(&error) {
                     // The logs on that disk need the space more, and this one may wait long.
-                    drop(copier.run(|copy| copy.delete(Reason::UnusedCopy)).await);
-                    resume_compaction(&copier, &mut is_paused);
+                    drop(copier.run(LogCopy::delete).await);
+                    lease = None;
                 }
                 copier.sleep(pause).await;
                 pause = RETRY_MAX.min(pause * 2);
@@ -205,7 +202,7 @@ async fn run_move(copier: Copier, mut is_paused: bool) {
         give_up(&copier, ended).await;
     }
     // Before the metadata change, which may have to wait for this log's removal.
-    resume_compaction(&copier, &mut is_paused);
+    drop(lease);
     if !copier.progress.cancelled.get() {
         shard.log_dir_mover.moves.borrow_mut().remove(&id);
     }
@@ -216,25 +213,15 @@ async fn run_move(copier: Copier, mut is_paused: bool) {
     }
 }
 
-async fn attempt(copier: &Copier, is_paused: &mut bool) -> Result<(), Ended> {
+async fn attempt(copier: &Copier, lease: &mut Option<Lease>) -> Result<(), Ended> {
     let shard = &copier.shard.clone();
     shard.log_dir_mover.acquire_slot(copier).await?;
-    while !*is_paused && copier.partition().is_ok() {
-        *is_paused = shard.maintenance.cleaner.pause(copier.id);
-        if !*is_paused {
-            copier.sleep(CLEANER_PAUSE).await;
-        }
-    }
+    let lease = lease.get_or_insert_with(|| shard.replicas.leases.request(copier.id, Job::LogDirMove));
+    or(lease.granted(), copier.until_ended()).await;
     let ended = copier.copy_and_swap().await;
     shard.shared.moves.end();
     (0..shard.shard_count()).for_each(|core| shard.post(ShardIndex(core), |shard| shard.log_dir_mover.freed.notify()));
     ended
-}
-
-fn resume_compaction(copier: &Copier, is_paused: &mut bool) {
-    if std::mem::take(is_paused) {
-        copier.shard.maintenance.cleaner.resume(&copier.shard, copier.id);
-    }
 }
 
 /// The copy is deleted only while its original is healthy, or after the replica was deleted.
@@ -243,7 +230,7 @@ async fn give_up(copier: &Copier, ended: &Ended) {
     let target = &shard.shared.log_dirs.dirs()[copier.progress.target];
     let is_healthy = match ended {
         Ended::Stopping => return,
-        Ended::Cancelled => shard.shared.replica_faults.get(&id).is_none() && !shard.offline.borrow().contains(&id),
+        Ended::Cancelled => shard.shared.replica_faults.get(&id).is_none() && !shard.replicas.is_offline(&id),
         Ended::Copy(CopyError::Target(error)) if errno::is_of_disk(error) => {
             return dir_failed(&shard, target.path(), &format!("moving {name}"), error);
         }
@@ -257,9 +244,7 @@ async fn give_up(copier: &Copier, ended: &Ended) {
     };
     let is_healthy =
         is_healthy && shard.partition(&id).is_none_or(|partition| partition.with_log(|log| !log.is_offline()));
-    if let Err(error) =
-        copier.run(move |copy| if is_healthy { copy.delete(Reason::UnusedCopy) } else { copy.set_aside() }).await
-    {
+    if let Err(error) = copier.run(move |copy| if is_healthy { copy.delete() } else { copy.set_aside() }).await {
         tracing::warn!(partition = %name, %error, "cannot remove the future log of an aborted move between log dirs");
     }
 }

@@ -7,14 +7,17 @@
 
 use super::flush::checkpoint_flushed;
 use super::retention::ids_where;
+use super::tombstones::{must_hold, plan_hold};
 use crate::partition::Partition;
 use crate::shard::failure::disk_failed;
+use crate::shard::replicas::{Job, Lease, WarningKind};
 use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices};
 use corelog_base::local::{Event, join_all};
 use corelog_base::{Instant, Offset, TimestampMs, TopicIdPartition, TopicPartition};
 use corelog_log::cleaner::range::{Cleanable, cleanable};
 use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, RoundStep, Throttle};
 use corelog_log::removal::deleted::remove_after;
+use corelog_log::removal::replace::Replacement;
 use corelog_ring::process::limits;
 use corelog_ring::{clock, errno, runtime};
 use futures_lite::future::or;
@@ -37,8 +40,6 @@ const RETRY_FACTOR: u32 = 10;
 /// One core's part.
 #[derive(Default)]
 pub struct Cleaner {
-    /// Logs under a round.
-    busy: RefCell<HashSet<TopicIdPartition>>,
     /// Logs whose cleaning failed: left alone until the next start (`uncleanable-partitions-count`).
     uncleanable: RefCell<HashSet<TopicIdPartition>>,
     /// Logs whose last round lacked resources. The others are cleaned meanwhile.
@@ -51,11 +52,6 @@ pub struct Cleaner {
 }
 
 impl Cleaner {
-    /// True while the log is compacted, moved to another log dir, or has an index rebuilt.
-    pub(in crate::shard) fn is_busy(&self, id: &TopicIdPartition) -> bool {
-        self.busy.borrow().contains(id)
-    }
-
     /// A log was replaced, so it may be cleanable again.
     pub(in crate::shard) fn forget(&self, id: &TopicIdPartition) {
         self.uncleanable.borrow_mut().remove(id);
@@ -88,37 +84,20 @@ impl Cleaner {
         }
     }
 
-    /// Keeps a log from being cleaned; false while it is being cleaned.
-    pub(in crate::shard) fn pause(&self, id: TopicIdPartition) -> bool {
-        self.busy.borrow_mut().insert(id)
-    }
-
-    /// Lets it be cleaned again.
-    pub(in crate::shard) fn resume(&self, shard: &Shard, id: TopicIdPartition) {
-        self.busy.borrow_mut().remove(&id);
-        wake_cleaner(shard);
-    }
-
     /// How many logs cannot be cleaned until the next start (`uncleanable-partitions-count`).
     pub fn uncleanable_logs(&self) -> usize {
         self.uncleanable.borrow().len()
     }
 
-    pub(in crate::shard) fn is_paused(&self, id: &TopicIdPartition) -> bool {
-        self.busy.borrow().contains(id) || self.uncleanable.borrow().contains(id)
+    pub(in crate::shard) fn is_uncleanable(&self, id: &TopicIdPartition) -> bool {
+        self.uncleanable.borrow().contains(id)
     }
 
     /// A round ended early: the log is left alone if it is the log's fault, its directory goes offline if that failed.
     fn round_failed(&self, shard: &Rc<Shard>, id: TopicIdPartition, error: &CleanError, begun: Instant) {
         let Some(partition) = shard.partition(&id) else { return };
+        shard.shared.log_warnings.set(WarningKind::Compaction, id, &partition.name, error);
         match error {
-            // Deleted or replaced meanwhile: the next round sees what is there.
-            CleanError::Read(e) | CleanError::Write(e) if e.kind() == io::ErrorKind::NotFound => {
-                tracing::debug!(
-                    topic = %partition.name.topic, partition = %partition.name,
-                    "compaction aborted because segments were deleted meanwhile"
-                );
-            }
             CleanError::Read(e) | CleanError::Write(e) if errno::is_lack_of_resources(e) => {
                 let now = shard.now().mono;
                 self.retry_at.borrow_mut().insert(id, now.plus(RETRY_AFTER_MIN.max(now.since(begun) * RETRY_FACTOR)));
@@ -127,8 +106,12 @@ impl Cleaner {
                     "compaction aborted; retrying later"
                 );
             }
-            CleanError::Write(e) => disk_failed(shard, &partition, e),
-            CleanError::Read(_) | CleanError::Uncleanable { .. } => {
+            CleanError::Write(e)
+                if e.kind() != io::ErrorKind::NotFound || partition.with_log(|log| log.is_offline()) =>
+            {
+                disk_failed(shard, &partition, e)
+            }
+            CleanError::Read(_) | CleanError::Write(_) | CleanError::Uncleanable { .. } => {
                 self.uncleanable.borrow_mut().insert(id);
                 partition.suspect(partition.start_offset()..partition.written_offset());
                 tracing::error!(
@@ -144,6 +127,18 @@ impl Cleaner {
 struct Survey {
     dirtiest: Option<(f64, TopicIdPartition)>,
     look_again: Option<TimestampMs>,
+}
+
+impl Survey {
+    /// True if the log is due.
+    fn add(&mut self, partition: &Partition, range: &Cleanable) -> bool {
+        self.look_again = earlier(self.look_again, range.look_again);
+        let is_due = partition.with_log(|log| range.is_due(log.config()));
+        if is_due && self.dirtiest.is_none_or(|(ratio, _)| range.ratio > ratio) {
+            self.dirtiest = Some((range.ratio, partition.id));
+        }
+        is_due
+    }
 }
 
 /// Something may have become cleanable: a compacted log closed a segment, or settings changed.
@@ -198,32 +193,39 @@ async fn survey_all(shard: &Rc<Shard>) -> (Option<(ShardIndex, TopicIdPartition)
 /// Looks at this core's compacted logs.
 async fn survey(shard: Rc<Shard>) -> Survey {
     let (retry_at, now) = (&shard.maintenance.cleaner.retry_at, shard.now());
+    let (cleaner, warnings) = (&shard.maintenance.cleaner, &shard.shared.log_warnings);
     retry_at.borrow_mut().retain(|_, at| *at > now.mono);
+    let mut resolved = warnings.partitions(WarningKind::Compaction);
+    resolved.retain(|id| shard.partition(id).is_some());
     let next_retry = retry_at.borrow().values().min().map(|at| at.since(now.mono).as_millis() as i64);
     let mut survey = Survey { dirtiest: None, look_again: next_retry.map(|ms| TimestampMs(now.wall.0 + ms)) };
-    for id in ids_where(&shard, |config| config.compact).into_iter().filter(|id| !retry_at.borrow().contains_key(id)) {
-        let Some(partition) = shard.partition(&id).filter(|_| !shard.maintenance.cleaner.is_paused(&id)) else {
-            continue;
-        };
-        let due = match cleanable_range(&shard.shared, &partition).await {
-            Ok(Some(due)) => due,
-            Ok(None) => continue,
-            // Its files changed under the look: it will be looked at again.
-            Err(e) => {
-                tracing::debug!(
-                    topic = %partition.name.topic, partition = %partition.name, error = %e,
-                    "the log cleaner cannot inspect the log; retrying later"
-                );
-                survey.look_again = Some(now.wall);
-                continue;
+    for id in ids_where(&shard, |config| config.compact) {
+        let Some(partition) = shard.partition(&id) else { continue };
+        let first_segment = partition.first_segment();
+        let has_work = if cleaner.is_uncleanable(&id) || retry_at.borrow().contains_key(&id) {
+            true
+        } else if !shard.replicas.leases.is_free(&id, Job::Compaction) {
+            survey.look_again = Some(now.wall);
+            true
+        } else {
+            match cleanable_range(&shard.shared, &partition).await {
+                Ok(range) => range.is_some_and(|range| survey.add(&partition, &range)),
+                Err(error) => {
+                    if partition.first_segment() == first_segment && shard.replicas.leases.is_free(&id, Job::Compaction)
+                    {
+                        warnings.set(WarningKind::Compaction, id, &partition.name, CleanError::Read(error));
+                        partition.suspect(partition.start_offset()..partition.written_offset());
+                    }
+                    survey.look_again = Some(now.wall);
+                    true
+                }
             }
         };
-        survey.look_again = earlier(survey.look_again, due.look_again);
-        let is_due = partition.with_log(|log| due.is_due(log.config()));
-        if is_due && survey.dirtiest.is_none_or(|(ratio, _)| due.ratio > ratio) {
-            survey.dirtiest = Some((due.ratio, id));
+        if has_work && let Ok(at) = resolved.binary_search(&id) {
+            resolved.remove(at);
         }
     }
+    resolved.iter().for_each(|id| _ = warnings.clear(WarningKind::Compaction, id));
     survey
 }
 
@@ -257,23 +259,32 @@ async fn cleanable_range(shared: &SharedServices, partition: &Partition) -> io::
 
 /// Runs one round over a log of this core. True where the next round may follow without a pause.
 async fn clean(shard: Rc<Shard>, id: TopicIdPartition) -> bool {
-    if !shard.maintenance.cleaner.busy.borrow_mut().insert(id) {
-        return false;
-    }
-    let running = &shard.stats.cleaned.running;
+    let first_segment = || shard.partition(&id).map(|partition| partition.first_segment());
+    let (running, begun, first) = (&shard.stats.cleaned.running, shard.now().mono, first_segment());
     running.set(running.get() + 1);
-    let begun = shard.now().mono;
-    let outcome = run_round(&shard, id).await;
+    let outcome = match shard.replicas.leases.try_acquire(id, Job::Compaction) {
+        Some(lease) => run_round(&shard, id, &lease).await,
+        None => Ok(false),
+    };
     running.set(running.get() - 1);
-    shard.maintenance.cleaner.busy.borrow_mut().remove(&id);
+    if matches!(outcome, Ok(true)) {
+        shard.shared.log_warnings.clear(WarningKind::Compaction, &id);
+        return true;
+    }
+    wake_cleaner(&shard);
     match outcome {
-        Ok(done) => done,
+        // Only retention deletes segments during a round. Any other missing file is damage.
+        Err(CleanError::Read(e) | CleanError::Write(e))
+            if e.kind() == io::ErrorKind::NotFound && first_segment() != first =>
+        {
+            false
+        }
         Err(error) => {
             shard.maintenance.cleaner.round_failed(&shard, id, &error, begun);
             // The next log has its turn at once, unless this one would be chosen again.
-            wake_cleaner(&shard);
             shard.maintenance.cleaner.retry_at.borrow().contains_key(&id)
         }
+        Ok(_) => false,
     }
 }
 
@@ -292,7 +303,7 @@ async fn plan_round(shard: &Shard, partition: &Partition) -> Result<Option<Round
         active_base: state.active_base,
         range,
         producers: partition.last_records(),
-        tombstones_needed_from: partition.tombstones_needed_from(shard.now().mono),
+        hold: Default::default(),
         now: shard.now().wall,
         // In a small memory the map is smaller, and a round takes fewer records.
         map_bytes: config.map_bytes().min(limits::part_of_memory(8) / config.threads.max(1)),
@@ -302,24 +313,17 @@ async fn plan_round(shard: &Shard, partition: &Partition) -> Result<Option<Round
     }))
 }
 
-async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition) -> Result<bool, CleanError> {
+async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Result<bool, CleanError> {
     let Some(partition) = shard.partition(&id) else { return Ok(false) };
-    let (opened, truncations) = (Rc::downgrade(&partition), partition.truncations());
-    let is_same_log = |now: &Rc<Partition>| Rc::as_ptr(now) == opened.as_ptr() && now.truncations() == truncations;
-    let Some(plan) = plan_round(shard, &partition).await? else { return Ok(false) };
+    let Some(mut plan) = plan_round(shard, &partition).await? else { return Ok(false) };
     let (name, dir, config) = (partition.name.clone(), plan.dir.clone(), shard.live().cleaner.clone());
-    let (delay, first) = (plan.config.file_delete_delay_ms, plan.range.first_dirty);
-    // A follower that begins to catch up during the round may need tombstones that the round removes.
-    let removes_below = plan.tombstones_needed_from.map_or(plan.range.end, |from| from.min(plan.range.end));
-    let is_outdated = |now: &Partition| {
-        now.with_log(|log| log.is_damaged())
-            || now.tombstones_needed_from(shard.now().mono).is_some_and(|from| from < removes_below)
-    };
+    let (first, end) = (plan.range.first_dirty, plan.range.end);
     drop(partition);
-    if shard.is_member() && !checkpoint_flushed(shard, id, plan.range.end).await {
-        wake_cleaner(shard);
+    if shard.is_member() && !checkpoint_flushed(shard, id, end).await {
         return Ok(false);
     }
+    let hold = plan_hold(shard, &id, dir.clone()).await.map_err(CleanError::Read)?;
+    plan.hold = hold.unwrap_or_default();
     let begun = shard.now().mono;
     let mut round = Round::new(plan);
     let mut throttle = Throttle::new(config.io_max_bytes_per_second / config.threads.max(1) as f64);
@@ -331,23 +335,23 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition) -> Result<bool, Clea
         })
         .await;
         round = back;
-        let mut partition = shard.partition(&id).filter(|now| is_same_log(now) && !shard.is_stopping());
-        if partition.take_if(|now| is_outdated(now)).is_some() {
-            wake_cleaner(shard);
-        }
+        let removed_before = round.stats().tombstones_removed_before;
+        // A replica that begins to copy the log during the round may need the tombstones.
+        let is_outdated = hold.is_none() && removed_before > Offset::ZERO && must_hold(shard, &id);
+        let goes_on = !is_outdated && !lease.is_cancelled() && !shard.is_stopping();
+        let partition = shard.partition(&id).filter(|it| goes_on && !it.with_log(|log| log.is_damaged()));
         match (step, partition) {
             (Ok(RoundStep::Worked(bytes)), Some(_)) => {
                 shard.stats.cleaned.bytes.set(shard.stats.cleaned.bytes.get() + bytes);
                 let pause = throttle.pause(bytes, shard.now().mono);
                 if !pause.is_zero() {
-                    let removed = shard.maintenance.replicas_removed.listen();
-                    or(runtime::sleep(pause), or(shard.until_stopping(), removed)).await;
+                    or(runtime::sleep(pause), or(shard.until_stopping(), lease.cancelled())).await;
                 }
             }
             (Ok(RoundStep::Swap(replacement)), Some(partition)) => {
-                let swapped = partition.replace_segments(*replacement).await.map_err(CleanError::Write)?;
-                let Some(removable) = swapped else { return abandon(round).await };
-                remove_after(removable, Duration::from_millis(delay.unsigned_abs()));
+                if !swap(&partition, *replacement, end, removed_before).await.map_err(CleanError::Write)? {
+                    return abandon(round).await;
+                }
             }
             (Ok(RoundStep::Done(upto)), Some(_)) => break upto,
             // Stopping, or the log is gone or truncated: the next start removes what is left, if this cannot.
@@ -360,16 +364,27 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition) -> Result<bool, Clea
         }
     };
     checkpoint_cleaned(&shard.shared, &name, &dir, upto).await?;
-    if let Some(truncated) = shard.partition(&id).filter(|now| !is_same_log(now)) {
-        // The truncation may have lowered the checkpoint first.
-        checkpoint_cleaned(&shard.shared, &name, &dir, truncated.start_offset().min(first)).await?;
-    }
+    shard.shared.held_tombstones.set(id, dir, if lease.is_cancelled() { 0 } else { round.stats().held_bytes });
     let (cleaned, stats) = (&shard.stats.cleaned, round.stats());
     cleaned.rounds.set(cleaned.rounds.get() + 1);
     let freed = stats.bytes_before.saturating_sub(stats.bytes_after);
     cleaned.bytes_freed.set(cleaned.bytes_freed.get() + freed);
     tell(&name, (first, upto), stats, shard.now().mono.since(begun));
     Ok(true)
+}
+
+/// False if the old segments have changed meanwhile.
+async fn swap(
+    partition: &Rc<Partition>,
+    replacement: Replacement,
+    end: Offset,
+    tombstones_removed_before: Offset,
+) -> io::Result<bool> {
+    if let Err(error) = partition.update_gaps(|gaps| gaps.note_compaction(end, tombstones_removed_before)).await {
+        return runtime::blocking(move || replacement.discard()).await.and(Err(error));
+    }
+    let delay = Duration::from_millis(partition.with_log(|log| log.config().file_delete_delay_ms.unsigned_abs()));
+    Ok(partition.replace_segments(replacement).await?.map(|removable| remove_after(removable, delay)).is_some())
 }
 
 async fn checkpoint_cleaned(
@@ -396,7 +411,8 @@ fn earlier(one: Option<TimestampMs>, other: Option<TimestampMs>) -> Option<Times
 }
 
 fn tell(name: &TopicPartition, (from, to): (Offset, Offset), stats: RoundStats, took: Duration) {
-    let RoundStats { mapped_bytes, keys, bytes_before, bytes_after, records_before, records_after, keyless } = stats;
+    let RoundStats { mapped_bytes, keys, bytes_before, bytes_after, records_before, records_after, keyless, .. } =
+        stats;
     tracing::info!(
         topic = %name.topic, partition = %name,
         "cleaned {name} (dirty offsets {from} to {to}) in {:.1} s: {mapped_bytes} bytes with {keys} keys mapped; \

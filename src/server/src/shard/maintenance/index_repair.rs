@@ -3,6 +3,7 @@
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
+use crate::shard::replicas::{Job, Lease};
 use corelog_base::TopicIdPartition;
 use corelog_ring::{errno, runtime};
 use std::io;
@@ -10,14 +11,15 @@ use std::rc::Rc;
 
 /// After a look-up: sees to indexes that it found wrong.
 pub fn repair_damaged_indexes(shard: &Rc<Shard>, partition: &Rc<Partition>) {
-    if partition.with_log(|log| log.has_suspects()) && shard.maintenance.cleaner.pause(partition.id) {
-        runtime::spawn_background(repair_indexes(shard.clone(), partition.id)).detach();
+    if partition.with_log(|log| log.has_suspects())
+        && let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::IndexRepair)
+    {
+        runtime::spawn_background(repair_indexes(shard.clone(), partition.id, lease)).detach();
     }
 }
 
-async fn repair_indexes(shard: Rc<Shard>, id: TopicIdPartition) {
-    while repair_segment(&shard, id).await {}
-    shard.maintenance.cleaner.resume(&shard, id);
+async fn repair_indexes(shard: Rc<Shard>, id: TopicIdPartition, lease: Lease) {
+    while !lease.is_cancelled() && repair_segment(&shard, id).await {}
 }
 
 /// Writes one segment's indexes anew. True when there may be more to do.

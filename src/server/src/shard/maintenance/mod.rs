@@ -12,6 +12,7 @@ pub(super) mod open_files;
 pub(super) mod retention;
 pub mod stray_logs;
 mod token_expiry;
+pub mod tombstones;
 
 pub use backup::{BackupError, stage_backup};
 pub use disk_full::{hold_reserves, release_reserves};
@@ -21,8 +22,6 @@ pub use index_repair::repair_damaged_indexes;
 pub use open_files::files_are_scarce;
 pub use retention::enforce_retention;
 pub use token_expiry::sweep_delegation_tokens;
-
-use corelog_base::local::Event;
 
 /// The parts of it on one core.
 #[derive(Default)]
@@ -39,6 +38,4 @@ pub struct Maintenance {
     pub(super) metadata_snapshots: metadata_snapshots::MetadataSnapshots,
     stray_logs: stray_logs::Wakeup,
     backup: backup::Backup,
-    /// Wakes throttled work on logs, whose end a removal waits for.
-    pub(super) replicas_removed: Event,
 }

@@ -5,14 +5,17 @@
 use super::disk_full::handle_disk_full;
 use super::flush::flush;
 use super::housekeeping::{set_checkpoint, write_checkpoints};
+use super::index_repair::repair_damaged_indexes;
 use super::metadata_snapshots::shorten_metadata_log;
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::failure::{close_if_inconsistent, disk_failed};
+use crate::shard::replicas::WarningKind;
 use corelog_base::{Instant, Offset, TopicIdPartition};
 use corelog_log::LogConfig;
-use corelog_log::removal::deleted::{remove_after, rename_segments, take_deletion_evidence};
-use corelog_ring::{clock, errno, runtime};
+use corelog_log::removal::deleted::{remove_after, take_deletion_evidence};
+use corelog_log::removal::retention::Age;
+use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::io;
 use std::rc::Rc;
@@ -56,7 +59,7 @@ async fn shorten_compacted_until(shard: &Rc<Shard>, next: Instant) {
 
 /// Deletes old segments of this core's logs.
 pub(in crate::shard) async fn delete_all_old(shard: Rc<Shard>) {
-    let ids = shard.partitions.borrow().keys().copied().collect();
+    let ids = shard.replicas.open().keys().copied().collect();
     delete_old_of(&shard, ids).await;
 }
 
@@ -88,8 +91,7 @@ async fn delete_old_of(shard: &Rc<Shard>, ids: Vec<TopicIdPartition>) {
 
 /// A tiered log's segments do not show where it starts. After a crash, it would look for the deleted ones in the remote tier.
 fn needs_start_checkpoint(partition: &Partition, checkpointed_start: Offset) -> bool {
-    let first_base = || partition.with_log(|log| log.segment_sizes().next()).map_or(Offset::ZERO, |(base, _)| base);
-    partition.is_tiered() && partition.start_offset() > checkpointed_start.max(first_base())
+    partition.is_tiered() && partition.start_offset() > checkpointed_start.max(partition.first_segment())
 }
 
 async fn delete_old_segments(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpointed_start: Offset) {
@@ -97,15 +99,15 @@ async fn delete_old_segments(shard: &Rc<Shard>, partition: &Rc<Partition>, check
     if partition.is_tiered() && partition.with_log(|log| log.awaits_flush_for_tiering()) {
         flush(shard.clone(), partition.clone()).await;
     }
-    let looked = look_at_ages(partition).await;
+    let looked = look_at_ages(shard, partition).await;
     warn_of_future_timestamp(partition);
-    let deleted = match looked {
-        Ok(()) => delete_expired(shard, partition, checkpointed_start).await,
-        // The files were replaced while we looked, or there was no descriptor: the next check finds them in order.
-        Err(e) if e.kind() == io::ErrorKind::NotFound || errno::is_out_of_descriptors(&e) => Ok(()),
-        Err(e) => Err(e),
+    let future = partition.with_log(|log| log.held_up_until(shard.now()));
+    let future = future.map(|time| format!("the oldest segment has a record with the future timestamp {}", time.utc()));
+    match looked.err().map(|error| format!("cannot read the age of a segment: {error}")).or(future) {
+        Some(cause) => shard.shared.log_warnings.set(WarningKind::Retention, partition.id, &partition.name, cause),
+        None => shard.shared.log_warnings.clear(WarningKind::Retention, &partition.id),
     };
-    if let Err(e) = deleted {
+    if let Err(e) = delete_expired(shard, partition, checkpointed_start).await {
         disk_failed(shard, partition, &e);
     }
 }
@@ -125,11 +127,24 @@ fn warn_of_future_timestamp(partition: &Partition) {
     }
 }
 
-async fn look_at_ages(partition: &Partition) -> io::Result<()> {
-    let now = clock::now();
-    let Some(look) = partition.with_log(|log| log.look_at_ages(now)) else { return Ok(()) };
-    let ages = runtime::blocking(move || look.run()).await?;
+async fn look_at_ages(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Result<()> {
+    let version =
+        || (partition.with_log(|log| (!log.is_replacing()).then(|| log.generation())), partition.first_segment());
+    let Some(look) = partition.with_log(|log| log.look_at_ages(shard.now())) else { return Ok(()) };
+    let (before, ages) = (version(), runtime::blocking(move || look.run()).await?);
+    if before.0.is_none() || version() != before {
+        return Ok(());
+    }
     partition.with_log(|log| log.note_ages(&ages));
+    for base in ages.iter().filter_map(Age::missing_segment) {
+        let (name, file) = (&partition.name, partition.file_of(base));
+        tracing::warn!(topic = %name.topic, partition = %name, file = %file.display(), "the segment file is missing");
+        let offset = base.max(partition.start_offset());
+        partition.suspect(offset..offset.plus(1));
+    }
+    if partition.expired(shard.now()).is_none() {
+        repair_damaged_indexes(shard, partition);
+    }
     Ok(())
 }
 
@@ -142,28 +157,20 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpoint
         shard.maintenance.flusher.flush_as_asked(shard, partition);
         handle_disk_full(shard, partition);
     }
-    let Some(expired) = partition.expired(now) else { return Ok(()) };
     let limit =
         if needs_start_checkpoint(partition, checkpointed_start) { checkpointed_start } else { Offset(i64::MAX) };
-    let (dir, bases, delay) = partition.with_log(|log| {
-        let delay = Duration::from_millis(log.config().file_delete_delay_ms.unsigned_abs());
-        let count = log.segment_sizes().skip(1).take(expired.segments).take_while(|(end, _)| *end <= limit).count();
-        (log.shared_dir(), log.remove_oldest(count), delay)
-    });
-    if bases.is_empty() {
-        return Ok(());
-    }
+    let limit = limit.min(partition.high_watermark());
+    let Some((removed, why)) = partition.with_log(|log| log.remove_expired(limit, now)) else { return Ok(()) };
     let (start, tier) = (partition.local_start_offset(), if partition.is_tiered() { "local " } else { "" });
     tracing::info!(
         topic = %partition.name.topic, partition = %partition.name,
-        "deleting {} segments due to {}; the {tier}log start offset is now {start}",
-        bases.len(),
-        expired.why
+        "deleting {} segments due to {why}; the {tier}log start offset is now {start}",
+        removed.count()
     );
-    let (reason, is_full) = partition.with_log(|log| (log.removal_reason(expired.why), log.health().is_full()));
-    let mut renamed = runtime::blocking(move || rename_segments(&dir, &bases, reason)).await?;
+    let (delay_ms, is_full) = partition.with_log(|log| (log.config().file_delete_delay_ms, log.health().is_full()));
+    let mut renamed = runtime::blocking(move || removed.rename()).await?;
     shard.maintenance.checkpoints.schedule(shard, partition);
-    let delay = if is_full { Duration::ZERO } else { delay };
+    let delay = if is_full { Duration::ZERO } else { Duration::from_millis(delay_ms.unsigned_abs()) };
     shard.maintenance.checkpoints.remove_afterwards(take_deletion_evidence(&mut renamed), delay);
     remove_after(renamed, delay);
     Ok(())
@@ -171,6 +178,6 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpoint
 
 /// By id: a partition that is deleted meanwhile must not be held.
 pub(super) fn ids_where(shard: &Shard, wanted: impl Fn(&LogConfig) -> bool) -> Vec<TopicIdPartition> {
-    let partitions = shard.partitions.borrow();
+    let partitions = shard.replicas.open();
     partitions.values().filter(|one| one.with_log(|log| wanted(log.config()))).map(|one| one.id).collect()
 }

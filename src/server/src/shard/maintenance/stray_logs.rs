@@ -1,44 +1,45 @@
-//! Keeps count of the stray logs, on the first core, and deletes one only on evidence: its partition's log has all its intact
-//! batches durably, starts after them, or was deleted. One of unknown cause is left to the operator.
+//! Keeps count of the stray logs, on the first core, and gathers the evidence on which they are deleted.
 
 use super::flush::flush;
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::local::Event;
-use corelog_base::{Offset, TopicIdPartition, TopicPartition};
-use corelog_log::LogDir;
+use corelog_base::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition, Uuid};
 use corelog_log::directories::dirs::LogDirs;
-use corelog_log::removal::comparison::Comparison;
+use corelog_log::removal::Cause;
+use corelog_log::removal::comparison::{Compared, ComparedLog, Comparison};
 use corelog_log::removal::stray::StrayLog;
-use corelog_log::removal::{Cause, Reason, disk};
+use corelog_log::removal::stray_evidence::{HealthyReplica, StrayEvidence};
 use corelog_metadata::{MetadataDelta, MetadataImage};
-use corelog_ring::{fs, runtime};
+use corelog_ring::{errno, fs, runtime};
 use futures_lite::future::or;
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// While stray logs take more than this part of a disk, no log on it is set aside to be copied again.
+/// `/health` warns while stray logs take more than this part of a disk.
 const DISK_PART_MAX: u64 = 4;
 /// The interval doubles while nothing changes. Without stray logs there is no timer.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(8);
+/// Closing the replicas of a deleted topic can still set files aside.
+const DELETED_TOPICS_MAX: usize = 4096;
 const STEP_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, Debug)]
 struct Entry {
     log: StrayLog,
-    /// From a comparison: the partition lacks records of it before this offset.
-    needed_until: Option<Offset>,
+    /// A comparison that found records missing, with the generation of the log.
+    compared: Option<(Compared, u64)>,
     is_topic_deleted: bool,
 }
 
 impl Entry {
     fn new(log: StrayLog) -> Self {
-        Self { log, needed_until: None, is_topic_deleted: false }
+        Self { log, compared: None, is_topic_deleted: false }
     }
 }
 
@@ -54,6 +55,9 @@ fn is_known(image: &MetadataImage, name: &TopicPartition) -> bool {
 struct State {
     entries: BTreeMap<PathBuf, Entry>,
     dirs_over_limit: BTreeSet<PathBuf>,
+    deleted_topics: VecDeque<Option<Uuid>>,
+    /// The old logs that an operator has ordered to be replaced, with the leader epoch of that time.
+    replaced: BTreeMap<PathBuf, LeaderEpoch>,
 }
 
 /// Shared by all cores.
@@ -77,13 +81,17 @@ impl StrayLogs {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn has_room(&self, dir: &LogDir) -> bool {
-        !self.state().dirs_over_limit.contains(dir.path())
+    /// An operator's rebuild has set `old_log` aside.
+    pub(in crate::shard) fn note_ordered_rebuild(&self, name: &TopicPartition, old_log: PathBuf, epoch: LeaderEpoch) {
+        let State { entries, replaced, .. } = &mut *self.state();
+        let earlier =
+            entries.values().filter(|it| it.log.partition == *name && it.log.cause == Cause::MissedTombstones);
+        replaced.extend(earlier.map(|it| it.log.path.clone()).chain([old_log]).map(|path| (path, epoch)));
     }
 
     pub fn summary(&self, sample_max: usize) -> StraySummary {
         let state = self.state();
-        let is_needed = |entry: &Entry| entry.needed_until.is_some() || entry.log.cause == Cause::Journal;
+        let is_needed = |entry: &Entry| entry.compared.is_some() || entry.log.cause == Cause::Journal;
         let (needed, others): (Vec<_>, Vec<_>) = state.entries.values().partition(|entry| is_needed(entry));
         StraySummary {
             count: state.entries.len(),
@@ -102,10 +110,10 @@ impl StrayLogs {
     pub(in crate::shard) fn note_deleted_topics(&self, delta: &MetadataDelta) {
         let deleted = BTreeSet::from_iter(delta.deleted_topics().map(|(id, _)| Some(id)));
         if !deleted.is_empty() {
-            self.state()
-                .entries
-                .values_mut()
-                .for_each(|entry| entry.is_topic_deleted |= deleted.contains(&entry.log.topic_id));
+            let State { entries, deleted_topics, .. } = &mut *self.state();
+            entries.values_mut().for_each(|entry| entry.is_topic_deleted |= deleted.contains(&entry.log.topic_id));
+            deleted_topics.extend(deleted);
+            deleted_topics.drain(..deleted_topics.len().saturating_sub(DELETED_TOPICS_MAX));
         }
     }
 
@@ -128,19 +136,26 @@ impl StrayLogs {
         let gone = Vec::from_iter(logs.extract_if(.., |log| !fs::exists(&log.path)));
         if with_new {
             logs.retain(has_partition_name);
-            logs.extend(StrayLog::list(dir)?);
+            for mut log in StrayLog::list(dir)? {
+                if let Err(error) = log.migrate() {
+                    tracing::warn!(dir = %log.path.display(), %error, "cannot protect the stray log from Apache Kafka's recovery");
+                }
+                logs.push(log);
+            }
         }
         let bytes: u64 = logs.iter().map(|log| log.bytes).sum();
         let is_over_limit = bytes > fs::free_and_total_bytes(dir)?.1 / DISK_PART_MAX;
         let mut state = self.state();
-        gone.iter().for_each(|log| _ = state.entries.remove(&log.path));
+        gone.iter().for_each(|log| _ = (state.entries.remove(&log.path), state.replaced.remove(&log.path)));
         for log in logs {
-            state.entries.entry(log.path.clone()).or_insert(Entry::new(log.clone())).log = log.clone();
+            let is_topic_deleted = with_new && state.deleted_topics.contains(&log.topic_id);
+            let entry = state.entries.entry(log.path.clone()).or_insert(Entry::new(log.clone()));
+            (entry.log, entry.is_topic_deleted) = (log, entry.is_topic_deleted || is_topic_deleted);
         }
         if !is_over_limit {
             state.dirs_over_limit.remove(dir);
         } else if state.dirs_over_limit.insert(dir.to_owned()) {
-            tracing::error!(dir = %dir.display(), "stray logs take {bytes} bytes, so no more replicas are rebuilt here; see `corelog stray-logs`");
+            tracing::error!(dir = %dir.display(), "stray logs take {bytes} bytes; see `corelog stray-logs`");
         }
         Ok(())
     }
@@ -184,9 +199,10 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
         let entries =
             Vec::from_iter(strays.state().entries.values().filter(|it| it.log.cause != Cause::Unknown).cloned());
         for entry in entries {
-            let Some(reason) = evidence(&shard, &entry).await else { continue };
-            if let Err(error) = runtime::blocking_for_deletions(move || disk::delete_log(&entry.log.path, reason)).await
-            {
+            let Some(reason) = evidence(&shard, &entry).await.and_then(|it| it.reason(entry.log.cause)) else {
+                continue;
+            };
+            if let Err(error) = runtime::blocking_for_deletions(move || entry.log.delete(reason)).await {
                 tracing::warn!(%error, "cannot delete a stray log that is no longer needed");
             }
             list_again(&shard);
@@ -204,14 +220,10 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
 
 /// A replica that is in sync and has no fault.
 struct HealthyLog {
-    dir: Arc<Path>,
+    files: ComparedLog,
     generation: u64,
-    log_start: Offset,
-    local_start: Offset,
-    /// Records before it are committed and durable.
-    safe_end: Offset,
+    replica: HealthyReplica,
     high_watermark: Offset,
-    is_replicated: bool,
 }
 
 async fn healthy_log(shard: &Rc<Shard>, id: TopicIdPartition, flushed_to: Offset) -> Option<HealthyLog> {
@@ -225,67 +237,75 @@ async fn healthy_log(shard: &Rc<Shard>, id: TopicIdPartition, flushed_to: Offset
             && (partition.leads().is_some() || partition.follower_lag() == Some(0));
         let high_watermark = partition.high_watermark();
         let log = partition.with_log(|log| HealthyLog {
-            dir: log.shared_dir(),
+            files: ComparedLog {
+                dir: log.dir().to_owned(),
+                start: log.local_start_offset(),
+                is_replicated: registration.replicas.len() > 1,
+                compacted: log.config().compact.then(|| log.gaps().clone()),
+            },
             generation: log.generation(),
-            log_start: log.start_offset(),
-            local_start: log.local_start_offset(),
-            safe_end: log.durable_offset().min(high_watermark),
+            replica: HealthyReplica {
+                log_start: log.start_offset(),
+                safe_end: log.durable_offset().min(high_watermark),
+            },
             high_watermark,
-            is_replicated: registration.replicas.len() > 1,
         });
         (is_in_sync && owner.shared.replica_faults.get(&id).is_none()).then_some(log)
     });
     look.await.ok().flatten()
 }
 
-async fn evidence(shard: &Rc<Shard>, Entry { log: stray, needed_until, is_topic_deleted }: &Entry) -> Option<Reason> {
+async fn evidence(
+    shard: &Rc<Shard>,
+    Entry { log: stray, compared, is_topic_deleted }: &Entry,
+) -> Option<StrayEvidence> {
     // A log may have been set aside for a malformed `partition.metadata`.
     let topic_id = stray.topic_id.or_else(|| Some(shard.image().topic_by_name(&stray.partition.topic)?.id))?;
-    if *is_topic_deleted {
-        return Some(Reason::ReplicaDeleted(topic_id));
+    let mut evidence =
+        StrayEvidence { deleted_topic: is_topic_deleted.then_some(topic_id), ..StrayEvidence::default() };
+    if *is_topic_deleted || stray.cause == Cause::Journal {
+        return Some(evidence);
     }
-    let id = TopicIdPartition { topic_id, partition: stray.partition.partition };
-    let log = healthy_log(shard, id, Offset::ZERO).await.filter(|_| stray.cause != Cause::Journal)?;
-    if let Some(needed_until) = *needed_until {
-        return (log.log_start >= needed_until).then_some(Reason::BelowLogStart(log.log_start));
-    }
-    if stray.cause == Cause::MissedTombstones {
-        // What the copy lacks is what it was made to get rid of.
-        return (healthy_log(shard, id, log.high_watermark).await?.safe_end >= log.high_watermark)
-            .then_some(Reason::Compacted);
-    }
-    // The remote tier has the records before the local start, but not those that diverged.
-    let start = if stray.cause == Cause::Truncation { log.log_start } else { log.local_start };
-    let compared = compare(shard, stray.path.clone(), &log, start).await;
-    let shared_end = compared.as_ref().map_or(start, |it| it.shared_end);
-    let now = healthy_log(shard, id, shared_end)
-        .await
-        .filter(|now| (now.generation, &now.dir) == (log.generation, &log.dir))?;
-    let needed_until = match compared {
-        Ok(compared) if compared.needed_until <= start => {
-            return (now.safe_end >= shared_end).then_some(Reason::Copied);
+    let (id, strays) = (TopicIdPartition { topic_id, partition: stray.partition.partition }, &shard.shared.stray_logs);
+    let mut log = healthy_log(shard, id, Offset::ZERO).await?;
+    let clean_since = shard.image().partition(&id)?.clean_since;
+    let is_replaced = strays.state().replaced.get(&stray.path).is_some_and(|epoch| clean_since.covers(*epoch));
+    // Newer values may have superseded the missing records by the next compaction.
+    let known = compared.filter(|(_, generation)| log.files.compacted.is_none() || *generation == log.generation);
+    if is_replaced {
+        evidence.ordered_rebuild_end = Some(log.high_watermark);
+    } else if let Some((compared, _)) = known {
+        evidence.compared = Some(compared);
+    } else {
+        if stray.cause == Cause::Truncation {
+            // The remote tier has the records before the local start, but not those that diverged.
+            log.files.start = log.replica.log_start;
         }
-        Ok(compared) => compared.needed_until,
-        Err(error) if corelog_ring::errno::is_of_disk(&error) => now.high_watermark,
-        Err(_) => return None,
-    };
-    tracing::error!(
-        topic = %stray.partition.topic, partition = %stray.partition, dir = %stray.path.display(),
-        "the stray log has records that the partition lacks; `corelog stray-logs` restores or drops them"
-    );
-    shard.shared.stray_logs.state().entries.get_mut(&stray.path)?.needed_until = Some(needed_until);
-    None
+        let result = compare(shard, stray.files.clone(), log.files.clone()).await;
+        evidence.compared = result.map_or_else(|error| errno::is_of_disk(&error).then_some(Compared::UNREADABLE), Some);
+    }
+    let now =
+        healthy_log(shard, id, evidence.ordered_rebuild_end.or(evidence.compared.map(|it| it.shared_end()))?).await?;
+    evidence.replica =
+        Some(Some(now.replica).filter(|_| (now.generation, &now.files.dir) == (log.generation, &log.files.dir))?);
+    let missing = evidence.compared.filter(Compared::has_missing_records);
+    if missing.is_some() && compared.is_none() {
+        tracing::error!(
+            topic = %stray.partition.topic, partition = %stray.partition, dir = %stray.path.display(),
+            "the stray log has records that the partition lacks; `corelog stray-logs` restores or drops them"
+        );
+    }
+    strays.state().entries.get_mut(&stray.path)?.compared = missing.zip(Some(log.generation));
+    Some(evidence)
 }
 
-async fn compare(shard: &Shard, stray: PathBuf, log: &HealthyLog, start: Offset) -> io::Result<Comparison> {
-    let (dir, is_replicated) = (log.dir.clone(), log.is_replicated);
-    let mut comparison = runtime::blocking(move || Comparison::open(&stray, &dir, start, is_replicated)).await?;
+async fn compare(shard: &Shard, stray: PathBuf, log: ComparedLog) -> io::Result<Compared> {
+    let mut comparison = runtime::blocking(move || Comparison::open(&stray, log)).await?;
     while !shard.is_stopping() {
-        let is_done;
-        (is_done, comparison) =
-            runtime::blocking_in_background(move || (comparison.step(STEP_BYTES), comparison)).await;
-        if is_done? {
-            return Ok(comparison);
+        let result;
+        (result, comparison) = runtime::blocking_in_background(move || (comparison.step(STEP_BYTES), comparison)).await;
+        if let Some(compared) = result? {
+            return Ok(compared);
         }
     }
     Err(io::ErrorKind::Interrupted.into())

@@ -145,7 +145,7 @@ fn take_report(shard: &Shard, load: f64, measured_for: Duration) -> CoreLoad {
             (topic.traffic, topic.active) = (topic.traffic + traffic, topic.active + 1);
         }
     }
-    let partitions = shard.partitions.borrow();
+    let partitions = shard.replicas.open();
     for id in partitions.keys() {
         topics.entry(id.topic_id).and_modify(|topic| topic.partitions += 1);
     }

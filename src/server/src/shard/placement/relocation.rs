@@ -14,6 +14,7 @@ use crate::shard::failure::{dir_of, take_dir_offline};
 use crate::shard::maintenance::cleaner::wake_cleaner;
 use crate::shard::maintenance::flush::plan_flush_at;
 use crate::shard::maintenance::journal::uses_journal;
+use crate::shard::replicas::Job;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::{Sender, join_all};
 use corelog_base::topic::is_internal;
@@ -59,7 +60,8 @@ impl<'a> Pins<'a> {
         let (shard, id) = (self.shard, &partition.id);
         let is_alive = |broker| shard.borrow_image().broker(broker).is_some_and(|it| !it.fenced);
         self.is_permanent(partition)
-            || shard.maintenance.cleaner.is_paused(id)
+            || !shard.replicas.leases.is_free(id, Job::CoreMove)
+            || shard.maintenance.cleaner.is_uncleanable(id)
             || shard.log_dir_mover.move_of(id).is_some()
             || shard.replication.suspect_logs.contains(id)
             || shard.shared.replica_faults.get(id).is_some()
@@ -107,7 +109,7 @@ pub(super) async fn perform(shard: &Rc<Shard>, moves: &[TopicMove]) -> Outcome {
 fn select(shard: &Shard, moves: &[TopicMove]) -> Vec<Assignment> {
     let mut topics: IdMap<_, Vec<_>> = moves.iter().map(|it| (it.topic_id, Vec::new())).collect();
     let (pins, traffic) = (Pins::of(shard), shard.placement.meter.reported_traffic());
-    for (id, partition) in shard.partitions.borrow().iter() {
+    for (id, partition) in shard.replicas.open().iter() {
         if let Some(partitions) = topics.get_mut(&id.topic_id).filter(|_| !pins.is_pinned(partition)) {
             partitions.push((*id, traffic.get(id).copied().unwrap_or(0)));
         }
@@ -194,7 +196,7 @@ fn send_unused(shard: &Rc<Shard>, waiting: &mut Vec<Assignment>) -> Vec<Assignme
         if shard.is_stopping() || shard.partition(&id).is_none_or(|partition| pins.is_pinned(&partition)) {
             return false;
         }
-        let Some(partition) = take_if_unused(shard, id) else { return true };
+        let Some(partition) = shard.replicas.hand_over(id) else { return true };
         let ((detached, acks), transfer) = (partition.detach(), transfers.entry(to).or_default());
         transfer.partitions.push(detached);
         transfer.acks.extend(acks.into_iter().map(|(ack, producer)| (id, ack, producer)));
@@ -208,12 +210,6 @@ fn send_unused(shard: &Rc<Shard>, waiting: &mut Vec<Assignment>) -> Vec<Assignme
         acks.into_iter().for_each(|(id, ack, producer)| forward_ack(shard, (id, to), ack, producer));
     }
     moved.into_iter().collect()
-}
-
-fn take_if_unused(shard: &Shard, id: TopicIdPartition) -> Option<Partition> {
-    let mut partitions = shard.partitions.borrow_mut();
-    partitions.get(&id).filter(|it| Rc::strong_count(it) == 1 && it.can_detach())?;
-    partitions.remove(&id).and_then(Rc::into_inner)
 }
 
 /// The wait begins when the job arrives, so before the new core can take metadata that ends the leader epoch.
@@ -242,7 +238,7 @@ fn receive(shard: &Rc<Shard>, partitions: Vec<DetachedPartition>, refused: Refus
     for detached in partitions {
         let flush_at = detached.flush_at;
         let partition = Rc::new(Partition::attach(detached));
-        shard.partitions.borrow_mut().insert(partition.id, partition.clone());
+        shard.replicas.insert(partition.clone());
         if shard.is_member() {
             shard.replication.adopt(shard, &partition);
         }

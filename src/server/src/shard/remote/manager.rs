@@ -4,7 +4,9 @@ use super::delete::Purges;
 use super::metadata::Metadata;
 use super::scan::{Scanned, scan_core};
 use super::{metadata_topic, on_owner};
+use crate::shard::replicas::WarningKind;
 use crate::shard::{Shard, ShardIndex};
+use corelog_base::TopicPartition;
 use corelog_base::local::join_all;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_base::{Instant, Offset, TopicIdPartition, Uuid};
@@ -187,6 +189,18 @@ impl Manager {
         }
         let failures = self.failures.borrow();
         let partitions: BTreeSet<_> = failures.keys().map(|(id, _)| id).collect();
+        let (image, warnings) = (self.metadata.shard.image(), &self.metadata.shard.shared.log_warnings);
+        warnings.retain(WarningKind::Upload, |id| partitions.contains(id));
+        for ((id, _), failure) in failures.iter().filter(|(_, failure)| failure.in_a_row > 1) {
+            if let Some(topic) = image.topic_by_id(&id.topic_id) {
+                warnings.set(
+                    WarningKind::Upload,
+                    *id,
+                    &TopicPartition::new(topic.name.clone(), id.partition),
+                    &failure.message,
+                );
+            }
+        }
         let error = failures.values().max_by_key(|failure| failure.retry_at).map(|failure| failure.message.clone());
         self.metadata.logs.status.set_task_error(partitions.len(), scan_error.or(error));
     }

@@ -61,7 +61,7 @@ pub(super) async fn scan_core(
     purged: Arc<BTreeSet<TopicIdPartition>>,
 ) -> Scanned {
     // By id: a partition that is deleted meanwhile must not be held.
-    let ids: Vec<_> = shard.partitions.borrow().keys().copied().filter(|id| !purged.contains(id)).collect();
+    let ids: Vec<_> = shard.replicas.open().keys().copied().filter(|id| !purged.contains(id)).collect();
     let (earlier, summaries, found) = (shard.remote.summaries.take(), Summaries::new(), Scanned::default());
     let (mut scan, mut ids) = (Scan { shard, earlier, summaries, found }, ids.into_iter());
     while ids.len() > 0 {

@@ -4,6 +4,8 @@ use super::faults::{announce, clear_fault, set_fault};
 use super::steps::take_offline;
 use crate::partition::{Gaps, Partition, Verdict};
 use crate::shard::failure::{dir_failed, dir_of};
+use crate::shard::maintenance::tombstones::report_difference;
+use crate::shard::replicas::WarningKind;
 use crate::shard::{Shard, removal};
 use corelog_base::{Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::ReplicaFault;
@@ -23,7 +25,14 @@ const VERIFY_PAUSE: Duration = Duration::from_millis(10);
 pub(in crate::shard) fn note_opened(shard: &Shard, partition: &Partition) {
     let (id, name, faults) = (partition.id, &partition.name, &shard.shared.replica_faults);
     let loss = shard.shared.log_dirs.take_loss(&id);
+    report_difference(shard, partition);
     if !shard.is_member() {
+        // No repair will come, so compaction need not wait.
+        partition.with_log(|log| log.set_damaged(false));
+        if let Some(loss) = loss.filter(|loss| *loss != Loss::Marked) {
+            tracing::error!(topic = %name.topic, partition = %name, error = %loss, "the log has lost records, and there is no other replica");
+            shard.shared.log_warnings.set(WarningKind::RecordsLost, id, name, loss);
+        }
         return;
     }
     partition.with_log(|log| log.sync_topic_id_before_first_write());
@@ -62,18 +71,15 @@ pub(in crate::shard) fn close_broken(shard: &Rc<Shard>, partition: &Rc<Partition
     let loss = if was_incomplete { Loss::All } else { Loss::End(partition.written_offset()) };
     shard.shared.log_dirs.note_loss(id, loss);
     partition.with_log(|log| log.set_offline());
-    take_offline(shard, id);
+    let (_, lease) = take_offline(shard, id);
     // A follower's log is as after a crash, so it needs no rebuild.
     let can_reopen = errno::is_lack_of_resources(error) && is_follower;
     set_fault(shard, id, &name, if can_reopen { ReplicaFault::NoResources } else { ReplicaFault::Closed }, error);
     let (shard, partition, error) = (shard.clone(), partition.clone(), io::Error::new(error.kind(), error.to_string()));
     runtime::spawn(async move {
-        // Whoever opens or removes the log next waits for this pause to end.
-        while !shard.maintenance.cleaner.pause(id) {
-            runtime::sleep(removal::POLL_INTERVAL).await;
-        }
+        lease.granted().await;
         removal::until_unused(partition).await;
-        shard.maintenance.cleaner.resume(&shard, id);
+        drop(lease);
         let path = dir.clone();
         if !matches!(retry::through_shortage(path, |path| state_of(path)).await.1, Ok(DirState::Formatted)) {
             dir_failed(&shard, &dir, &name.to_string(), &error);
@@ -88,7 +94,9 @@ pub(in crate::shard) fn close_broken(shard: &Rc<Shard>, partition: &Rc<Partition
 pub(in crate::shard) fn close_inconsistent(shard: &Rc<Shard>, partition: &Rc<Partition>) {
     if !close_broken(shard, partition, &io::Error::new(io::ErrorKind::InvalidData, "an invariant is violated")) {
         shard.shared.log_dirs.of_partition(&partition.name).inspect(|dir| dir.leave_unclean());
-        take_offline(shard, partition.id);
+        if shard.partition(&partition.id).is_some() {
+            drop(take_offline(shard, partition.id));
+        }
     }
 }
 
@@ -108,10 +116,15 @@ async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end 
     let Some(partition) = shard.partition(&id) else { return };
     let name = &partition.name;
     let was_compacted = || shard.shared.log_dirs.of_partition(name).is_some_and(|dir| dir.cleaned(name).is_some());
+    let is_explained = |gap: Range<Offset>| {
+        partition.with_log(|log| gap.end <= log.gaps().compacted_before || log.gaps().is_lost(&gap))
+    };
     let cause = match partition.verify(offset).await {
         Verdict::Unknown => return,
         Verdict::Intact(next) => return partition.suspect(next..end),
-        Verdict::Gap(next) if !was_compacted() => format!("the records from offset {offset} to {next} are missing"),
+        Verdict::Gap(next) if !was_compacted() && !is_explained(offset..next) => {
+            format!("the records from offset {offset} to {next} are missing")
+        }
         Verdict::Gap(_) | Verdict::Compacted => return partition.set_gaps(Gaps::Accepted),
         Verdict::Damaged(why) => format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()),
     };

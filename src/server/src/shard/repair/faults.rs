@@ -1,7 +1,9 @@
 //! The faults of a broker's replicas. A replica's core sets them, and the first core reports them to the controller.
 
+use super::orders::ReplicaOrder;
 use crate::partition::Partition;
 use crate::shard::maintenance::stray_logs;
+use crate::shard::replicas::WarningKind;
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::{TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::ReplicaFault;
@@ -22,6 +24,8 @@ pub struct FaultRecord {
     pub cause: String,
     /// Its old log was set aside.
     is_rebuilt: bool,
+    /// What an operator has decided about this fault.
+    order: Option<ReplicaOrder>,
 }
 
 /// See the module. Healthy replicas have no entry.
@@ -74,7 +78,15 @@ impl ReplicaFaults {
 
     pub(super) fn note_rebuild(&self, id: &TopicIdPartition) {
         self.rebuilds.fetch_add(1, Ordering::Relaxed);
-        self.records().entry(*id).and_modify(|record| record.is_rebuilt = true);
+        self.records().entry(*id).and_modify(|record| (record.is_rebuilt, record.order) = (true, None));
+    }
+
+    pub(super) fn order(&self, id: &TopicIdPartition) -> Option<ReplicaOrder> {
+        self.records().get(id)?.order
+    }
+
+    pub(super) fn set_order(&self, id: &TopicIdPartition, order: ReplicaOrder) {
+        self.records().entry(*id).and_modify(|record| record.order = Some(order));
     }
 
     /// Changes the kind of an existing fault.
@@ -90,7 +102,7 @@ pub fn set_fault(shard: &Shard, id: TopicIdPartition, name: &TopicPartition, fau
         return;
     }
     let is_rebuilt = records.remove(&id).is_some_and(|known| known.is_rebuilt);
-    records.insert(id, FaultRecord { name: name.clone(), fault, cause: cause.clone(), is_rebuilt });
+    records.insert(id, FaultRecord { name: name.clone(), fault, cause: cause.clone(), is_rebuilt, order: None });
     drop(records);
     let consequence = match fault {
         ReplicaFault::NoResources | ReplicaFault::Unopened => "the log cannot be opened; the replica is offline",
@@ -116,6 +128,7 @@ pub(super) fn clear_fault(shard: &Shard, partition: &Partition) {
     if partition.with_log(|log| log.is_damaged()) {
         set_fault(shard, id, name, ReplicaFault::Damaged, Loss::Marked);
     } else if shard.shared.replica_faults.remove(&id) {
+        shard.shared.log_warnings.clear(WarningKind::Repair, &id);
         tracing::info!(topic = %name.topic, partition = %name, "the replica is healthy again");
         announce(shard, id);
     }

@@ -1,31 +1,32 @@
 //! Fills the holes of a damaged log from the other replicas. `corelog_log::recovery::repair` works on the files.
 //!
-//! Invariants:
-//! - A segment is replaced only by one that has all its intact batches.
-//! - Offsets are given up only when every other replica has answered that it lacks them, also in its stray logs.
-//! - Compacted ranges of two replicas are not mixed while the leader is healthy: one may have a record whose tombstone the
-//!   other has removed. Such a log is rebuilt instead.
-//! - A log is also rebuilt if its leader epochs contradict a healthy leader's batches.
+//! Invariant: a segment is replaced only by one that has all its intact batches.
 
+use super::decisions::{Obstacle, Offer, Search};
 use super::faults::{announce, clear_fault};
+use super::orders::ReplicaOrder;
 use super::sources::{self, Answer};
 use crate::partition::{Gaps, Partition};
 use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
+use crate::shard::maintenance::cleaner::wake_cleaner;
+use crate::shard::maintenance::housekeeping::write_checkpoints;
+use crate::shard::maintenance::tombstones::{compaction_of, report_difference};
 use crate::shard::remote::verify_before;
+use crate::shard::replicas::{Job, Lease, WarningKind};
 use bytes::Bytes;
 use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::{ReplicaFault, ReplicaStanding};
+use corelog_log::gaps::{Compaction, Fill};
 use corelog_log::recovery::loss::mark_damaged;
 use corelog_log::recovery::repair::{Filling, Hole, SegmentRepair};
-use corelog_log::removal::deleted::{delete_segments, remove_after};
-use corelog_log::removal::retention::Breach;
-use corelog_record::BatchBuilder;
+use corelog_log::removal::deleted::remove_after;
+use corelog_record::{BatchBuilder, BatchHeader};
 use corelog_ring::{errno, runtime};
 use futures_lite::future::or;
 use std::io;
 use std::ops::Range;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -34,19 +35,6 @@ const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(4);
 /// A round that has read much is followed by a pause so many times as long.
 const RETRY_FACTOR: u32 = 4;
-
-/// Why a segment is not repaired yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Obstacle {
-    /// The leader lacks the records too, and another replica does not answer.
-    AbsentReplica,
-    /// Something that passes by itself.
-    Temporary,
-    /// Only a copy of the leader's whole log helps.
-    NeedsRebuild,
-    /// The log was closed or truncated, or the broker stops.
-    Ended,
-}
 
 /// Never contended: the core waits for each job.
 type Segment = Arc<Mutex<SegmentRepair>>;
@@ -59,37 +47,41 @@ struct Repairer {
     shard: Rc<Shard>,
     id: TopicIdPartition,
     name: TopicPartition,
-    partition: Weak<Partition>,
-    truncations: u64,
+    lease: Lease,
+    /// As it was before the repair lowered the cleaner's checkpoint.
+    compaction: Compaction,
+}
+
+/// Batches for a hole, and how far the replica that sent them is compacted.
+#[derive(Default)]
+struct Source {
+    filling: Option<Filling>,
+    records: Bytes,
+    compaction: Compaction,
 }
 
 /// Does nothing while a repair of the partition runs.
 pub(super) fn start(shard: &Rc<Shard>, partition: &Rc<Partition>) {
-    if !partition.set_under_repair(true) {
-        let (id, name, truncations) = (partition.id, partition.name.clone(), partition.truncations());
-        let repairer = Repairer { shard: shard.clone(), id, name, partition: Rc::downgrade(partition), truncations };
-        runtime::spawn_background(async move {
-            _ = repairer.run().await;
-            repairer.partition.upgrade().inspect(|partition| _ = partition.set_under_repair(false));
-        })
-        .detach();
+    let (id, name, leases) = (partition.id, partition.name.clone(), &shard.replicas.leases);
+    let is_alone = shard.borrow_image().partition(&id).is_some_and(|it| it.replicas.len() == 1);
+    if !leases.has(&id, Job::Repair) && (!is_alone || partition.refuses_gaps()) {
+        let (lease, compaction) = (leases.request(id, Job::Repair), compaction_of(&shard.shared, partition));
+        let repairer = Repairer { shard: shard.clone(), id, name, lease, compaction };
+        runtime::spawn_background(async move { _ = repairer.run().await }).detach();
     }
 }
 
 impl Repairer {
     fn partition(&self) -> Result<Rc<Partition>, Obstacle> {
-        let is_same =
-            |it: &Rc<Partition>| Rc::as_ptr(it) == self.partition.as_ptr() && it.truncations() == self.truncations;
-        self.shard.partition(&self.id).filter(|it| is_same(it) && !self.shard.is_stopping()).ok_or(Obstacle::Ended)
+        let goes_on = !self.lease.is_cancelled() && !self.shard.is_stopping();
+        self.shard.partition(&self.id).filter(|_| goes_on).ok_or(Obstacle::Ended)
     }
 
     /// The removal of a log waits for its repair.
     async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Result<T, Obstacle> {
         let ended = async {
-            loop {
-                drop(self.partition()?);
-                or(self.shard.maintenance.replicas_removed.listen(), self.shard.until_stopping()).await;
-            }
+            or(self.lease.cancelled(), self.shard.until_stopping()).await;
+            Err(Obstacle::Ended)
         };
         or(ended, async { Ok(work.await) }).await
     }
@@ -112,6 +104,7 @@ impl Repairer {
 
     async fn run(&self) -> Result<(), Obstacle> {
         let (shard, id) = (&self.shard, self.id);
+        self.unless_ended(self.lease.granted()).await?;
         if self.replicas().0.is_empty() {
             return self.serve_alone().await;
         }
@@ -119,17 +112,20 @@ impl Repairer {
         // Without the marker a reader finds the damage again after a restart.
         drop(runtime::blocking(move || mark_damaged(&dir)).await);
         let mut pending = self.partition()?.with_log(|log| Vec::from_iter(log.segment_sizes().map(|(base, _)| base)));
-        let (mut pause, mut is_first) = (RETRY_MIN, true);
+        let (mut pause, mut is_first, begun) = (RETRY_MIN, true, shard.now().mono);
+        let reader_wait = shard.shared.config.member.as_ref().map_or(Duration::ZERO, |it| it.repair_reader_wait);
         while let (Some(obstacle), took) = self.round(&mut pending).await? {
             let (others, leader, is_last_leader) = self.replicas();
             match obstacle {
                 _ if others.is_empty() => return Ok(()),
                 Obstacle::NeedsRebuild if leader.is_some() => return self.advance(ReplicaFault::NeedsRebuild),
                 Obstacle::AbsentReplica if leader.is_some() || is_last_leader => {
-                    self.partition()?.set_gaps(Gaps::RefusedToFollowers);
-                    self.advance(ReplicaFault::AwaitingReplica)?;
+                    self.advance(ReplicaFault::AwaitingReplica)?
                 }
                 _ => {}
+            }
+            if shard.now().mono.since(begun) >= reader_wait || self.is_loss_accepted() {
+                self.partition()?.set_gaps(Gaps::RefusedToFollowers);
             }
             // The first round reads the whole log.
             let rest = if std::mem::take(&mut is_first) { Duration::ZERO } else { took * RETRY_FACTOR };
@@ -137,11 +133,13 @@ impl Repairer {
             pause = RETRY_MAX.min(pause * 2);
         }
         self.accept_as_it_is().await?;
-        let partition = self.partition()?;
-        partition.with_log(|log| log.set_damaged(false));
         shard.maintenance.cleaner.forget(&id);
-        clear_fault(shard, &partition);
+        clear_fault(shard, &*self.partition()?);
         Ok(())
+    }
+
+    fn is_loss_accepted(&self) -> bool {
+        self.shard.shared.replica_faults.order(&self.id) == Some(ReplicaOrder::Accept)
     }
 
     fn advance(&self, fault: ReplicaFault) -> Result<(), Obstacle> {
@@ -174,30 +172,30 @@ impl Repairer {
         let (dirs, name) = (self.shard.shared.log_dirs.clone(), self.name.clone());
         // If this fails, the next start looks again.
         drop(runtime::blocking(move || dirs.unmark_damaged(&name)).await);
+        self.partition()?.with_log(|log| log.set_damaged(false));
+        wake_cleaner(&self.shard);
         Ok(())
     }
 
     /// Tries each of the `pending` segments, and leaves those that met an obstacle. Returns the worst, and the time taken.
     async fn round(&self, pending: &mut Vec<Offset>) -> Result<(Option<Obstacle>, Duration), Obstacle> {
-        let (shard, cleaner) = (&self.shard, &self.shard.maintenance.cleaner);
+        let (shard, leases) = (&self.shard, &self.shard.replicas.leases);
         let _turn = self.unless_ended(shard.replication.repair_turn.lock()).await?;
         // A move may hold the log for hours, and its copy would be out of date.
         let is_urgent =
             shard.shared.replica_faults.get(&self.id) == Some(ReplicaFault::Damaged) || self.are_others_in_sync();
         let moving_to = is_urgent.then(|| shard.log_dir_mover.cancel(&self.id)).flatten();
-        while !cleaner.pause(self.id) {
-            if moving_to.is_none() {
-                return Ok((Some(Obstacle::Temporary), Duration::ZERO));
-            }
-            self.unless_ended(runtime::sleep(RETRY_MIN)).await?;
+        if moving_to.is_none() && !leases.is_free(&self.id, Job::RepairRound) {
+            return Ok((Some(Obstacle::Temporary), Duration::ZERO));
         }
+        let lease = leases.request(self.id, Job::RepairRound);
+        self.unless_ended(lease.granted()).await?;
         let (begun, mut worst) = (shard.now().mono, None);
         for base in std::mem::take(pending) {
             let obstacle = if worst < Some(Obstacle::NeedsRebuild) { self.repair(base).await.err() } else { worst };
             pending.extend(obstacle.map(|_| base));
             worst = worst.max(obstacle);
         }
-        cleaner.resume(shard, self.id);
         moving_to.inspect(|target| _ = shard.log_dir_mover.start(shard, self.id, *target));
         self.partition().map(|_| (worst, shard.now().mono.since(begun)))
     }
@@ -212,6 +210,7 @@ impl Repairer {
         let is_retention = self.partition()?.local_start_offset() != start;
         done.map_err(|error| {
             tracing::warn!(topic = %self.name.topic, partition = %self.name, %error, "cannot repair a segment");
+            self.shard.shared.log_warnings.set(WarningKind::Repair, self.id, &self.name, &error);
             if is_retention || errno::is_lack_of_resources(&error) {
                 Obstacle::Temporary
             } else {
@@ -227,7 +226,8 @@ impl Repairer {
         while !self.on(segment, SegmentRepair::survey).await? {}
         let partition = self.partition()?;
         let cleaned = self.shard.shared.log_dirs.of_partition(&self.name).and_then(|dir| dir.cleaned(&self.name));
-        let is_compacted = cleaned > Some(base) || locked(segment).looks_compacted;
+        let is_compacted =
+            cleaned.max(Some(self.compaction.finished_before)) > Some(base) || locked(segment).looks_compacted;
         let may_be_compacted = is_compacted || cleaned.is_some() || partition.with_log(|log| log.config().compact);
         let is_whole = {
             let found = locked(segment);
@@ -245,7 +245,7 @@ impl Repairer {
         if self.drop_if_uploaded(base).await? {
             return Ok(());
         }
-        let rewritten = self.rewrite(segment, Compaction { is_compacted, may_be_compacted }).await;
+        let rewritten = self.rewrite(segment, may_be_compacted).await;
         if rewritten.is_err() {
             let segment = segment.clone();
             // The next start removes what stays.
@@ -258,21 +258,11 @@ impl Repairer {
         let Some((_, end)) = self.partition()?.with_log(|log| log.uploaded_through(base)) else { return Ok(false) };
         self.unless_ended(verify_before(&self.shard, self.id, end)).await?;
         let partition = self.partition()?;
-        let (dir, bases, reason) = partition.with_log(|log| {
-            let verified = log.uploaded_through(base).filter(|(_, end)| *end <= log.verified_end());
-            (
-                log.shared_dir(),
-                log.remove_oldest(verified.map_or(0, |(count, _)| count)),
-                log.removal_reason(Breach::Time),
-            )
-        });
-        if bases.is_empty() {
-            return Ok(false);
-        }
-        delete_segments(dir, bases, reason, Duration::ZERO)
-            .await
-            .map(|()| true)
-            .map_err(|error| self.fail(&partition, &error))
+        let Some(removed) = partition.with_log(|log| log.remove_uploaded_through(base)) else { return Ok(false) };
+        let renamed =
+            runtime::blocking(move || removed.rename()).await.map_err(|error| self.fail(&partition, &error))?;
+        remove_after(renamed, Duration::ZERO);
+        Ok(true)
     }
 
     fn fail(&self, partition: &Rc<Partition>, error: &io::Error) -> Obstacle {
@@ -280,24 +270,71 @@ impl Repairer {
         Obstacle::Ended
     }
 
-    async fn rewrite(&self, segment: &Segment, compaction: Compaction) -> Result<(), Obstacle> {
+    /// Returns the bytes that were fetched, and how many offsets are lost.
+    async fn fill(&self, segment: &Segment, hole: &Hole, may_be_compacted: bool) -> Result<(usize, i64), Obstacle> {
+        let (mut wanted, mut bytes, mut lost) = (hole.offsets.clone(), 0, 0);
+        // Asking comes first: most rounds that wait for a replica end here.
+        let mut next = self.fetch(segment, &wanted, may_be_compacted).await?;
+        self.copy_until(segment, Some(hole)).await?;
+        while !wanted.is_empty() {
+            let (Source { filling, records, compaction }, is_gap_lost) = next;
+            let Filling { offsets, len, lacks_records, has_transactions } = filling.unwrap_or(Filling {
+                offsets: wanted.end..wanted.end,
+                len: 0,
+                lacks_records: false,
+                has_transactions: false,
+            });
+            bytes += len;
+            let (has_gap, may_add_records) =
+                (lacks_records || offsets.start > wanted.start, len > 0 && bytes as u64 > hole.damaged_bytes());
+            let fill =
+                Fill { offsets: hole.offsets.clone(), source: compaction, has_gap, may_add_records, has_transactions };
+            self.record(&fill, is_gap_lost).await?;
+            self.on(segment, move |segment| segment.append(&records[..len])).await?;
+            lost += if is_gap_lost { offsets.start.since(wanted.start) } else { 0 };
+            if len == 0 {
+                self.mark_log_end(segment, wanted.clone()).await?;
+            }
+            wanted.start = offsets.end;
+            next = self.fetch(segment, &wanted, may_be_compacted).await?;
+        }
+        if lost > 0 {
+            locked(segment).leave_unfilled(hole.clone());
+        }
+        Ok((bytes, lost))
+    }
+
+    /// Records what `fill` means for the log, before it becomes a part of it.
+    async fn record(&self, fill: &Fill, is_lost: bool) -> Result<(), Obstacle> {
+        let partition = self.partition()?;
+        let start = partition.start_offset();
+        let update = partition.update_gaps(|gaps| {
+            gaps.note_fill(fill, self.compaction, start);
+            if is_lost {
+                gaps.note_lost(fill.offsets.clone());
+            }
+        });
+        update.await.map_err(|_| Obstacle::Temporary)?;
+        report_difference(&self.shard, &partition);
+        // The next compaction has to remove the superseded records before their tombstones.
+        let dirty_from = fill.offsets.start.max(fill.source.finished_before);
+        if fill.may_add_records && dirty_from < self.compaction.finished_before {
+            self.shard
+                .shared
+                .log_dirs
+                .of_partition(&self.name)
+                .inspect(|dir| dir.limit_cleaned(&self.name, dirty_from));
+            write_checkpoints(&self.shard).await.then_some(()).ok_or(Obstacle::Temporary)?;
+        }
+        Ok(())
+    }
+
+    async fn rewrite(&self, segment: &Segment, may_be_compacted: bool) -> Result<(), Obstacle> {
         let (holes, mut fetched_bytes, mut lost) = (locked(segment).holes.clone(), 0, 0);
+        self.on(segment, SegmentRepair::check_room).await?;
         for hole in &holes {
-            let (mut wanted, mut missing) = (hole.offsets.clone(), hole.offsets.end.since(hole.offsets.start).max(0));
-            // Asking comes first: most rounds that wait for a replica end here.
-            let mut next = self.fetch(segment, &wanted, compaction).await?;
-            self.copy_until(segment, Some(hole)).await?;
-            while let Some((Filling { offsets, len, .. }, records)) = next {
-                self.on(segment, move |segment| segment.append(&records[..len])).await?;
-                (wanted.start, missing, fetched_bytes) =
-                    (offsets.end, missing - offsets.end.since(offsets.start), fetched_bytes + len);
-                next = self.fetch(segment, &wanted, compaction).await?;
-            }
-            if missing > 0 {
-                lost += missing;
-                locked(segment).leave_unfilled(hole.clone());
-                self.mark_log_end(segment, wanted).await?;
-            }
+            let (bytes, offsets) = self.fill(segment, hole, may_be_compacted).await?;
+            (fetched_bytes, lost) = (fetched_bytes + bytes, lost + offsets);
         }
         let (name, file) = (&self.name, self.partition()?.file_of(locked(segment).end().plus(-1)));
         if fetched_bytes > 0 || locked(segment).has_bad_file {
@@ -347,55 +384,57 @@ impl Repairer {
         Ok(())
     }
 
-    /// The earliest batches of `wanted` that any replica has. `None` where all lack the rest.
+    /// The earliest batches of `wanted` that any replica has, and whether the offsets before them are lost.
     async fn fetch(
         &self,
         segment: &Segment,
         wanted: &Range<Offset>,
-        compaction: Compaction,
-    ) -> Result<Option<(Filling, Bytes)>, Obstacle> {
-        let ((others, leader, is_last_leader), mut found, mut obstacle) = (self.replicas(), Vec::new(), None);
-        for broker in others.into_iter().filter(|_| !wanted.is_empty()) {
-            let is_leader = leader == Some(broker);
-            let (records, is_healthy) =
-                match self.unless_ended(sources::ask(&self.shard, broker, self.id, wanted)).await? {
-                    Answer::Records { records, is_healthy } => (records, is_healthy),
-                    Answer::Unknown if is_leader && compaction.may_be_compacted => return Err(Obstacle::Temporary),
-                    answer => {
-                        obstacle = obstacle.max(Some(match answer {
-                            Answer::Refused if is_leader => Obstacle::NeedsRebuild,
-                            _ if is_leader => Obstacle::Temporary,
-                            _ => Obstacle::AbsentReplica,
-                        }));
-                        continue;
-                    }
-                };
-            let filling = locked(segment).filling(&records, wanted);
-            let is_exact = filling.as_ref().is_some_and(|it| it.offsets.start == wanted.start && !it.lacks_records);
-            let mixes = compaction.is_compacted || (compaction.may_be_compacted && !is_exact);
-            let has_wrong_epochs = is_leader && locked(segment).is_contradicted_by(&records, wanted);
-            match filling {
-                _ if (mixes || has_wrong_epochs) && is_leader && is_healthy => return Err(Obstacle::NeedsRebuild),
-                None if has_wrong_epochs => return Err(Obstacle::Temporary),
-                _ if mixes && leader.is_none() && !is_last_leader => return Err(Obstacle::Temporary),
-                Some(filling) if filling.offsets.start == wanted.start => return Ok(Some((filling, records))),
-                filling => found.extend(filling.map(|filling| (filling, records))),
+        may_be_compacted: bool,
+    ) -> Result<(Source, bool), Obstacle> {
+        let ((others, leader, _), mut search) = (self.replicas(), Search::new(wanted.clone(), may_be_compacted));
+        for broker in others.into_iter().map(Some).chain([None]).filter(|_| !wanted.is_empty()) {
+            let answer = if let Some(broker) = broker {
+                self.unless_ended(sources::ask(&self.shard, broker, self.id, wanted)).await?
+            } else {
+                let own = sources::read_stray_logs(&self.shard, &*self.partition()?, wanted.clone()).await;
+                Answer::Records { records: own.map_err(|_| Obstacle::Temporary)?, is_healthy: false, compaction: None }
+            };
+            let is_leader = leader.is_some() && leader == broker;
+            let (offer, source) = offer_of(answer, &locked(segment), wanted, (is_leader, may_be_compacted));
+            if let Some(source) = search.add(offer, is_leader, source)? {
+                return Ok((source, false));
             }
         }
-        let own = sources::read_stray_logs(&self.shard, &*self.partition()?, wanted.clone()).await;
-        let records = own.map_err(|_| Obstacle::Temporary)?;
-        match locked(segment).filling(&records, wanted) {
-            Some(filling) if filling.offsets.start == wanted.start => return Ok(Some((filling, records))),
-            filling => found.extend(filling.map(|filling| (filling, records))),
-        }
-        obstacle.map_or(Ok(found.into_iter().min_by_key(|(filling, _)| filling.offsets.start)), Err)
+        Ok((search.finish(self.is_loss_accepted())?.unwrap_or_default(), true))
     }
 }
 
-#[derive(Clone, Copy)]
-struct Compaction {
-    /// This replica's segment.
-    is_compacted: bool,
-    /// Another replica's.
-    may_be_compacted: bool,
+fn offer_of(
+    answer: Answer,
+    segment: &SegmentRepair,
+    wanted: &Range<Offset>,
+    (is_leader, may_be_compacted): (bool, bool),
+) -> (Offer, Source) {
+    let (records, is_healthy, compaction) = match answer {
+        Answer::Records { records, is_healthy, compaction } => (records, is_healthy, compaction),
+        Answer::Refused => return (Offer::Refused, Source::default()),
+        Answer::Unknown => return (Offer::Unknown, Source::default()),
+    };
+    // Apache Kafka and older releases do not say how far they have compacted.
+    let assumed = if may_be_compacted && is_healthy { wanted.end } else { Offset::ZERO };
+    let compaction = compaction.unwrap_or(Compaction {
+        started_before: assumed,
+        finished_before: Offset::ZERO,
+        tombstones_removed_before: assumed,
+    });
+    let filling = segment.filling(&records, wanted, compaction.started_before);
+    let after_hole = BatchHeader::of(&records).map(BatchHeader::base_offset).filter(|base| *base >= wanted.end);
+    // In a compacted log an epoch can begin inside a gap, so only a batch that fits no epoch is a contradiction.
+    let is_strict = filling.is_none() || (is_leader && is_healthy && !may_be_compacted);
+    let offer = match filling.as_ref().map(|it| it.offsets.start).or(after_hole) {
+        _ if is_strict && segment.is_contradicted_by(&records, wanted) => Offer::OtherEpochs { is_healthy },
+        Some(from) => Offer::Batches { from, compacted_before: compaction.started_before },
+        None => Offer::Nothing,
+    };
+    (offer, Source { filling, records, compaction })
 }

@@ -1,14 +1,17 @@
 //! A member's replicas that cannot do their job: finding them, and repairing them on their core.
 //! `node::member::repairs` says when. See docs/cluster/UNHEALTHY_REPLICAS.md.
 
+mod decisions;
 mod detection;
 mod faults;
 mod holes;
+mod orders;
 mod sources;
 mod steps;
 
 pub use detection::verify_suspects;
 pub(super) use detection::{close_broken, close_inconsistent, note_opened, note_unopened};
 pub use faults::{FaultRecord, ReplicaFaults, set_fault};
+pub use orders::{OrderError, ReplicaOrder, perform_order};
 pub use sources::{read_for_repair, repair_addressee};
 pub use steps::{offer_for_comparison, repair};

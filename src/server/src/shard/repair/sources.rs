@@ -8,14 +8,17 @@
 
 use crate::partition::{Fetched, Partition};
 use crate::shard::Shard;
+use crate::shard::maintenance::tombstones::compaction_of;
 use bytes::Bytes;
-use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
-use corelog_cluster::peer::leader::{FetchOptions, Leader, fetch_request};
+use corelog_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
+use corelog_cluster::replication::reported_compaction;
 use corelog_log::ReadError;
+use corelog_log::gaps::Compaction;
 use corelog_log::recovery::repair::starts_with_intact_batch;
 use corelog_log::recovery::stray_source::StraySearch;
 use corelog_protocol::Records;
-use corelog_protocol::messages::fetch_response::PartitionData;
+use corelog_protocol::messages::extended::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use corelog_protocol::messages::extended::fetch_response::PartitionData;
 use corelog_record::BatchHeader;
 use corelog_ring::runtime;
 use std::io;
@@ -30,7 +33,7 @@ const DAMAGED: i64 = -1;
 /// What one replica has of a range.
 pub(super) enum Answer {
     /// Its first intact batches from there on, which may lie beyond the range; none if it has none.
-    Records { records: Bytes, is_healthy: bool },
+    Records { records: Bytes, is_healthy: bool, compaction: Option<Compaction> },
     /// It will not serve them: they are in its remote tier, or this broker may not read the topic.
     Refused,
     /// It is away, or cannot tell.
@@ -52,12 +55,13 @@ pub(super) async fn ask(shard: &Shard, broker: BrokerId, id: TopicIdPartition, w
             data = fetch(shard, broker, id, start.max(wanted.start)).await;
         }
     }
+    let compaction = data.as_ref().and_then(reported_compaction);
     let Some(PartitionData { error_code, last_stable_offset, records, .. }) = data else { return Answer::Unknown };
     let records = if let Some(Records::Bytes(records)) = records { records } else { Bytes::new() };
     match ErrorCode::from_wire(error_code) {
         ErrorCode::None if !starts_with_intact_batch(&records) => Answer::Unknown,
         ErrorCode::None | ErrorCode::OffsetOutOfRange => {
-            Answer::Records { records, is_healthy: last_stable_offset != DAMAGED }
+            Answer::Records { records, is_healthy: last_stable_offset != DAMAGED, compaction }
         }
         ErrorCode::OffsetMovedToTieredStorage | ErrorCode::TopicAuthorizationFailed => Answer::Refused,
         _ => Answer::Unknown,
@@ -65,9 +69,17 @@ pub(super) async fn ask(shard: &Shard, broker: BrokerId, id: TopicIdPartition, w
 }
 
 async fn fetch(shard: &Shard, broker: BrokerId, id: TopicIdPartition, offset: Offset) -> Option<PartitionData> {
-    let replica = Leader { id, topic: Default::default(), broker, epoch: LeaderEpoch::UNKNOWN };
-    let mut request = fetch_request(&[(&replica, offset)], FetchOptions::of_bytes(FETCH_BYTES));
-    (request.rack_id, request.min_bytes, request.max_bytes) = (format!("{RACK_PREFIX}{broker}").into(), 0, i32::MAX);
+    let partition = FetchPartition {
+        partition: id.partition,
+        fetch_offset: offset.0,
+        partition_max_bytes: FETCH_BYTES,
+        ..Default::default()
+    };
+    let topic =
+        FetchTopic { topic_id: id.topic_id, partitions: [partition].into_iter().collect(), ..Default::default() };
+    let rack_id = format!("{RACK_PREFIX}{broker}").into();
+    let request =
+        FetchRequest { rack_id, max_bytes: i32::MAX, topics: [topic].into_iter().collect(), ..Default::default() };
     // A broker that is gone would cost a timeout.
     shard.with_image(|image| image.broker(broker).is_some_and(|it| !it.fenced)).then_some(())?;
     let timeout = shard.live().replication.socket_timeout;
@@ -79,9 +91,20 @@ async fn fetch(shard: &Shard, broker: BrokerId, id: TopicIdPartition, offset: Of
 pub async fn read_for_repair(shard: Rc<Shard>, id: TopicIdPartition, offset: Offset) -> Fetched {
     let Some(partition) = shard.partition(&id) else { return Fetched::failed(shard.why_absent(&id)) };
     let offset = offset.max(partition.start_offset());
-    let read =
-        if offset < partition.local_start_offset() { Ok(Bytes::new()) } else { partition.read_intact(offset).await };
-    let read = match read {
+    let finished_before = compaction_of(&shard.shared, &partition).finished_before;
+    let read = if offset < partition.local_start_offset() {
+        Ok((Bytes::new(), true))
+    } else {
+        partition.read_intact(offset).await
+    };
+    let mut compaction = partition.with_log(|log| log.gaps().compaction(Some(finished_before)));
+    if matches!(read, Ok((_, true))) {
+        compaction.started_before = Offset::ZERO;
+    }
+    if partition.with_log(|log| log.gaps().may_differ) {
+        compaction.finished_before = Offset::ZERO;
+    }
+    let read = match read.map(|(records, _)| records) {
         Ok(own) if !partition.with_log(|log| log.is_remote(offset)) => {
             or_from_stray_logs(&shard, &partition, offset, own).await
         }
@@ -95,7 +118,12 @@ pub async fn read_for_repair(shard: Rc<Shard>, id: TopicIdPartition, offset: Off
     };
     let last_stable_offset =
         if partition.with_log(|log| log.is_damaged()) { DAMAGED } else { partition.last_stable_offset().0 };
-    Fetched { last_stable_offset, remote: Some(Box::new(records)), ..Fetched::failed(error) }
+    Fetched {
+        last_stable_offset,
+        remote: Some(Box::new(records)),
+        compaction: Some(Box::new(compaction)),
+        ..Fetched::failed(error)
+    }
 }
 
 /// `own` are the log's first batches from `offset` on. A stray log may have earlier ones.

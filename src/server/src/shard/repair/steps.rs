@@ -2,12 +2,15 @@
 
 use super::faults::{announce, clear_fault};
 use super::holes;
+use super::orders::ReplicaOrder;
 use crate::partition::Partition;
 use crate::shard::opening::open_logs;
+use crate::shard::replicas::{Job, Lease, Retirement, WarningKind, retire};
 use crate::shard::stop::{RELEASE_TRIES, into_log};
 use crate::shard::{Shard, removal};
-use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
+use corelog_base::{TopicIdPartition, TopicPartition, Uuid};
 use corelog_cluster::replication::{Repair, ReplicaFault};
+use corelog_log::removal::stray::StrayLog;
 use corelog_ring::{fs, runtime};
 use std::rc::Rc;
 
@@ -19,7 +22,7 @@ pub async fn repair(shard: Rc<Shard>, repairs: Vec<(TopicIdPartition, Repair)>) 
         let Some((topic, registration)) = image.topic_by_id(&id.topic_id).zip(image.partition(&id)) else { continue };
         let name = TopicPartition::new(topic.name.clone(), id.partition);
         if faults.get(&id).is_some() && !shard.is_stopping() && prepare(&shard, id, &name, repair).await {
-            until_idle(&shard, id).await;
+            shard.replicas.leases.request(id, Job::Closing).granted().await;
             to_open.push((id, name, registration.clone()));
         }
     }
@@ -42,8 +45,9 @@ async fn prepare(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition,
         (Repair::Reopen, None) => return true,
         (Repair::RestoreTopicId, None) => return restore_topic_id(shard, id, name).await,
         (Repair::Rebuild, partition) => {
+            let is_open = partition.is_some();
             drop(partition);
-            return discard(shard, id, name).await;
+            return if may_rebuild(shard, id, name).await { discard(shard, id, name).await } else { !is_open };
         }
         (Repair::Close, Some(partition)) => close(shard, partition).await,
         (Repair::FillHoles, Some(partition)) => holes::start(shard, &partition),
@@ -78,29 +82,16 @@ pub fn offer_for_comparison(shard: &Shard, partition: &Partition) {
 }
 
 /// Stops serving a replica. Its files stay as they are.
-pub(super) fn take_offline(shard: &Rc<Shard>, id: TopicIdPartition) -> Option<Rc<Partition>> {
-    let partition = shard.partitions.borrow_mut().remove(&id)?;
-    shard.offline.borrow_mut().insert(id);
-    shard.stats.produced.keep(&partition);
-    shard.replication.fetchers.assign(shard, id);
-    shard.log_dir_mover.cancel(&id);
-    partition.close(ErrorCode::KafkaStorageError);
-    shard.maintenance.replicas_removed.notify();
+pub(super) fn take_offline(shard: &Rc<Shard>, id: TopicIdPartition) -> (Option<Rc<Partition>>, Lease) {
+    let retired = retire(shard, id, Retirement::Offline);
     shard.coordinators.follow_leadership(shard);
-    Some(partition)
-}
-
-/// Compaction, index repair and moves work on a log's paths without holding its partition.
-async fn until_idle(shard: &Shard, id: TopicIdPartition) {
-    while shard.maintenance.cleaner.is_busy(&id) {
-        runtime::sleep(removal::POLL_INTERVAL).await;
-    }
+    retired
 }
 
 async fn close(shard: &Rc<Shard>, partition: Rc<Partition>) {
     let (id, name, high_watermark) = (partition.id, partition.name.clone(), partition.high_watermark());
-    take_offline(shard, id);
-    until_idle(shard, id).await;
+    let (_, lease) = take_offline(shard, id);
+    lease.granted().await;
     let (dirs, mut tries) = (shard.shared.log_dirs.clone(), RELEASE_TRIES);
     match into_log(partition, &mut tries).await {
         Some(log) => runtime::blocking(move || dirs.close_all(vec![(log, high_watermark)], 1)).await,
@@ -108,28 +99,58 @@ async fn close(shard: &Rc<Shard>, partition: Rc<Partition>) {
     }
 }
 
+/// Otherwise a closed log is opened again, and its holes are filled.
+async fn may_rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) -> bool {
+    const NO_ROOM: &str = "the disk has no room to rebuild the replica beside its old log; free some, or run \
+                           `corelog replica --rebuild` with --discard";
+    let (faults, dirs, rebuilt) = (&shard.shared.replica_faults, shard.shared.log_dirs.clone(), name.clone());
+    let is_compacted = || shard.log_config(&shard.topic_config(&shard.image(), &name.topic)).compact;
+    match faults.order(&id) {
+        Some(ReplicaOrder::DiscardAndRebuild) => return true,
+        _ if dirs.of_partition(name).is_some_and(|dir| dir.health().is_full()) => return false,
+        None if faults.get(&id) == Some(ReplicaFault::Closed) && is_compacted() => return false,
+        _ => {}
+    }
+    let has_room = runtime::blocking(move || dirs.has_room_to_rebuild(&rebuilt)).await;
+    if matches!(has_room, Ok(false)) && shard.shared.log_warnings.set(WarningKind::Repair, id, name, NO_ROOM) {
+        tracing::error!(topic = %name.topic, partition = %name, "{NO_ROOM}");
+    }
+    has_room.unwrap_or(false)
+}
+
 async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition) -> bool {
-    let faults = &shard.shared.replica_faults;
-    if let Some(partition) = take_offline(shard, id) {
+    let (faults, (partition, lease)) = (&shard.shared.replica_faults, take_offline(shard, id));
+    let order = faults.order(&id).filter(|order| *order != ReplicaOrder::Accept);
+    lease.granted().await;
+    if let Some(partition) = partition {
         faults.advance(&id, ReplicaFault::NeedsRebuild);
         removal::until_unused(partition).await;
     }
-    until_idle(shard, id).await;
-    shard.maintenance.cleaner.forget(&id);
     let (dirs, discarded) = (shard.shared.log_dirs.clone(), name.clone());
     let set_aside = move || {
         // On a disk that fails as a whole the log may be intact, and no new one could be written.
         dirs.of_partition(&discarded).map_or(Ok(()), |dir| fs::sync_dir(dir.path()))?;
-        dirs.discard(id, &discarded)
+        let path = dirs.discard(id, &discarded)?;
+        if let Some(path) = path.clone().filter(|_| order == Some(ReplicaOrder::DiscardAndRebuild)) {
+            StrayLog::at(path, discarded)?.delete_as_ordered()?;
+        }
+        std::io::Result::Ok(path)
     };
     match runtime::blocking(set_aside).await {
         Ok(None) => true,
+        Ok(Some(_)) if order == Some(ReplicaOrder::DiscardAndRebuild) => {
+            faults.note_rebuild(&id);
+            true
+        }
         Ok(Some(path)) => {
             tracing::warn!(
                 topic = %name.topic, partition = %name,
                 "rebuilding the replica from its leader; the old log is kept as {} until the new one has all its records",
                 path.display()
             );
+            if let Some(registration) = shard.image().partition(&id).filter(|_| order.is_some()) {
+                shard.shared.stray_logs.note_ordered_rebuild(name, path, registration.leader_epoch);
+            }
             faults.note_rebuild(&id);
             true
         }

@@ -6,20 +6,24 @@ use super::remote_restart::start_restart;
 use super::throttles::Side;
 use super::truncation::start_truncation;
 use crate::partition::{EARLIEST, FollowerError, LATEST, LeaderOffsets, PREFETCHED_MAX, Partition, Watch};
+use crate::shard::failure::disk_failed;
 use crate::shard::maintenance::flush::prefetched_for_writing;
+use crate::shard::maintenance::tombstones::report_difference;
 use crate::shard::remote::PrefixRequest;
+use crate::shard::replicas::Job;
 use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
 use corelog_base::local::Event;
 use corelog_base::{ErrorCode, LeaderEpoch, Now, Offset, TopicIdPartition};
 use corelog_cluster::peer::{Connection, PeerError};
-use corelog_cluster::replication::FetchPosition;
-use corelog_log::removal::{Cause, Disposal, Reason};
+use corelog_cluster::replication::{FetchPosition, reported_compaction};
+use corelog_log::gaps::Fetch;
+use corelog_log::removal::{Cause, Disposal};
 use corelog_log::{Access, EpochEnd, Truncation};
 use corelog_protocol::Records;
 use corelog_protocol::messages::extended::fetch_response::{FetchResponse, PartitionData};
 use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use corelog_ring::{prefetch, runtime};
+use corelog_ring::{errno, prefetch, runtime};
 use futures_lite::future::or;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -135,9 +139,13 @@ impl Fetcher {
             return 0;
         }
         let (epoch, end_offset) = (LeaderEpoch(data.diverging_epoch.epoch), Offset(data.diverging_epoch.end_offset));
+        let compaction = reported_compaction(&data);
         let records = if let Some(Records::Bytes(records)) = data.records { records } else { Bytes::new() };
-        let leader =
-            LeaderOffsets { high_watermark: Offset(data.high_watermark), log_start: Offset(data.log_start_offset) };
+        let leader = LeaderOffsets {
+            high_watermark: Offset(data.high_watermark),
+            log_start: Offset(data.log_start_offset),
+            compaction,
+        };
         let appended = if end_offset.0 >= 0 {
             Err(FollowerError::Truncate(partition.divergence(EpochEnd { epoch, end_offset })))
         } else {
@@ -157,13 +165,23 @@ impl Fetcher {
                 self.retry_partition(shard, id, "the logs diverge");
                 truncate_to_leader(shard, partition.clone(), truncation);
             }
-            Err(FollowerError::MayLackTombstones(start)) => {
-                self.retry_partition(shard, id, "the leader has compacted records that this replica lacks");
-                copy_log_again(shard, partition, start);
+            Err(FollowerError::MayMissMarker(first)) => {
+                self.retry_partition(shard, id, "the leader may have removed the marker of an open transaction");
+                start_truncation(
+                    shard,
+                    partition.clone(),
+                    (Truncation::To(first), Disposal::Keep(Cause::MissedTombstones)),
+                    None,
+                );
+            }
+            Err(FollowerError::UnrecordedGap(fetch)) => {
+                self.retry_partition(shard, id, "the state of compaction is not on the disk yet");
+                record_gap(shard, partition.clone(), fetch);
             }
             Err(FollowerError::StartsInsideBatch(first)) => {
                 self.retry_partition(shard, id, "the leader's log starts inside a batch");
-                let disposal = Disposal::Delete(Reason::BelowLogStart(leader.log_start.max(partition.start_offset())));
+                let disposal =
+                    partition.disposal_for(&Truncation::StartAt(leader.log_start.max(partition.start_offset())));
                 start_truncation(
                     shard,
                     partition.clone(),
@@ -215,37 +233,22 @@ fn follower_ending_at(
 }
 
 fn truncate_to_leader(shard: &Rc<Shard>, partition: Rc<Partition>, truncation: Truncation) {
-    let name = &partition.name;
-    let cleaned = shard.shared.log_dirs.of_partition(name).and_then(|dir| dir.cleaned(name));
-    let widened = partition.widen_truncation(truncation.clone(), cleaned, shard.shared.identity.node_id);
-    if widened != truncation {
-        tracing::warn!(
-            topic = %name.topic, partition = %name,
-            "copying the leader's log again: it lacks committed records, as after an unclean election, and \
-             compaction may have removed the earlier values of their keys here"
-        );
-    }
-    let disposal = partition.disposal_for(&widened);
-    start_truncation(shard, partition, (widened, disposal), None);
+    let disposal = partition.disposal_for(&truncation);
+    start_truncation(shard, partition, (truncation, disposal), None);
 }
 
-fn copy_log_again(shard: &Rc<Shard>, partition: &Rc<Partition>, start: Offset) {
-    let has_room =
-        shard.shared.log_dirs.of_partition(&partition.name).is_none_or(|dir| shard.shared.stray_logs.has_room(dir));
-    if has_room && partition.start_copy_again(shard.shared.identity.node_id, shard.now().mono) {
-        let (name, end) = (&partition.name, partition.end_offset());
-        tracing::warn!(
-            topic = %name.topic, partition = %name,
-            "copying the leader's log again: compaction may have removed tombstones or transaction markers after \
-             offset {end}, where this replica ends"
-        );
-        start_truncation(
-            shard,
-            partition.clone(),
-            (Truncation::StartAt(start), Disposal::Keep(Cause::MissedTombstones)),
-            None,
-        );
-    }
+/// The next fetch gets the records again.
+fn record_gap(shard: &Rc<Shard>, partition: Rc<Partition>, fetch: Fetch) {
+    let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::GapUpdate) else { return };
+    let shard = shard.clone();
+    runtime::spawn(async move {
+        match partition.update_gaps(|gaps| gaps.note_fetch(&fetch)).await {
+            Err(error) if !errno::is_lack_of_resources(&error) => disk_failed(&shard, &partition, &error),
+            _ => report_difference(&shard, &partition),
+        }
+        drop(lease);
+    })
+    .detach();
 }
 
 async fn until_written(shard: &Shard, ids: Vec<TopicIdPartition>) {

@@ -9,6 +9,7 @@ use super::throttles::Side;
 use crate::partition::{Fetched, PREFETCHED_MAX, Partition, ReadAsk, Reader, Watch};
 use crate::shard::maintenance::index_repair::repair_damaged_indexes;
 use crate::shard::maintenance::open_files::files_are_scarce;
+use crate::shard::maintenance::tombstones::compaction_of;
 use crate::shard::placement::locations::Owners;
 use crate::shard::{Shard, ShardIndex, prefetch_partitions};
 use corelog_base::{BrokerId, ErrorCode, IdMap, Instant, TopicIdPartition};
@@ -325,12 +326,17 @@ impl Entry {
         let sends_records = !throttled && self.cursor.may_send_records(offset);
         let ask = if sends_records { ask } else { ReadAsk { max_bytes: 0, ..ask } };
         let read_from = self.cursor.offset(offset);
-        let fetched = if self.cursor.is_pipelined() {
+        // The records are at least as compacted as before the read, and at most as after it.
+        let is_behind = !in_sync || read_from < partition.high_watermark();
+        let finished_before = is_behind.then(|| compaction_of(&shard.shared, partition).finished_before);
+        let mut fetched = if self.cursor.is_pipelined() {
             partition.read_at_cursor(ask, at_least_one && sends_records, &mut self.cursor).await
         } else {
             partition.read_for_follower(ask, at_least_one && sends_records).await
         };
         if fetched.records.is_some() {
+            fetched.compaction =
+                finished_before.map(|it| Box::new(partition.with_log(|log| log.gaps().compaction(Some(it)))));
             shard.replication.throttles.record(shard, Side::Leader, &self.id, fetched.len() as usize);
             shard.placement.meter.record(partition, fetched.len() as usize);
             shard.maintenance.open_files.track(&shard.shared, partition);
@@ -352,7 +358,7 @@ pub(super) fn read_for_session(
     let session = shard.replication.sessions.0.borrow_mut().entry(key).or_insert_with(new).clone();
     async move {
         let (mut entries, mut result) = (session.entries.take(), RoundResult::default());
-        let entries_max = shard.partitions.borrow().len() + UNKNOWN_PARTITIONS_MAX;
+        let entries_max = shard.replicas.open().len() + UNKNOWN_PARTITIONS_MAX;
         // In a loop of their own, the cache misses of these lookups overlap.
         let known =
             updates.iter().take(PREFETCHED_MAX).filter_map(|it| entries.by_slot.get(entries.slots.get(&it.id)?));

@@ -213,7 +213,7 @@ async fn remove_lagging_followers(shard: Rc<Shard>) {
         if !trigger.take_due() {
             continue;
         }
-        for partition in shard.partitions.borrow().values() {
+        for partition in shard.replicas.open().values() {
             if partition.check_readers(lag_max, now) {
                 shard.replication.isr_changes.submit(partition.id);
             }
@@ -226,7 +226,7 @@ async fn checkpoint_high_watermarks(shard: Rc<Shard>) {
     let mut trigger = ScanTrigger::default();
     while !shard.is_stopping() {
         if trigger.take_due() {
-            for partition in shard.partitions.borrow().values().filter(|partition| partition.take_checkpoint_due()) {
+            for partition in shard.replicas.open().values().filter(|partition| partition.take_checkpoint_due()) {
                 set_checkpoint(&shard.shared, partition);
             }
         }

@@ -1,13 +1,15 @@
 //! Truncating a follower's log, in a task of its own: the other partitions of its fetcher go on meanwhile.
 
-use crate::partition::{LeaderOffsets, Partition};
+use crate::partition::{FollowerError, LeaderOffsets, Partition};
 use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
 use crate::shard::maintenance::housekeeping::{set_checkpoint, write_checkpoints};
 use crate::shard::maintenance::stray_logs;
+use crate::shard::maintenance::tombstones::report_difference;
+use crate::shard::replicas::Job;
 use bytes::Bytes;
 use corelog_log::Truncation;
-use corelog_log::removal::Disposal;
+use corelog_log::removal::{Cause, Disposal};
 use corelog_ring::runtime;
 use std::io;
 use std::rc::Rc;
@@ -19,18 +21,26 @@ pub(super) fn start_truncation(
     (truncation, disposal): (Truncation, Disposal),
     fetched: Option<(Bytes, LeaderOffsets)>,
 ) {
-    log_truncation(&partition, &truncation);
+    log_truncation(&partition, &truncation, disposal);
     shard.replication.stats.truncations.update(|n| n + 1);
     partition.begin_truncation();
     // Its copy may hold what is removed now.
     let moving_to = shard.log_dir_mover.cancel(&partition.id);
-    let shard = shard.clone();
+    let (shard, lease) = (shard.clone(), shard.replicas.leases.request(partition.id, Job::Truncation));
     runtime::spawn(async move {
+        lease.granted().await;
+        if lease.is_cancelled() {
+            return;
+        }
         if let Err(error) = truncate(&shard, &partition, truncation, disposal).await {
             return disk_failed(&shard, &partition, &error);
         }
         // Where this fails, the next fetch is out of range and starts over.
-        if fetched.is_some_and(|(records, leader)| partition.append_fetched(&records, leader, shard.now()).is_ok()) {
+        if let Some((records, leader)) = fetched {
+            if let Err(FollowerError::UnrecordedGap(fetch)) = partition.append_fetched(&records, leader, shard.now()) {
+                drop(partition.update_gaps(|gaps| gaps.note_fetch(&fetch)).await);
+                drop(partition.append_fetched(&records, leader, shard.now()));
+            }
             shard.maintenance.flusher.mark_dirty(&partition);
         }
         if let Some(registration) = partition.end_truncation().filter(|_| !shard.is_stopping()) {
@@ -58,7 +68,13 @@ async fn truncate(
     truncation: Truncation,
     disposal: Disposal,
 ) -> io::Result<()> {
+    if let (Truncation::To(offset), Disposal::Keep(Cause::Truncation)) = (&truncation, disposal) {
+        // Compaction may have removed earlier values in favour of the records that go now.
+        let has_earlier = *offset > partition.start_offset();
+        partition.update_gaps(|gaps| gaps.may_differ |= has_earlier && *offset < gaps.compacted_before).await?;
+    }
     let truncated = partition.truncate(truncation, disposal).await;
+    report_difference(shard, partition);
     if matches!(disposal, Disposal::Keep(_)) {
         stray_logs::list_again(shard);
     }
@@ -73,9 +89,13 @@ async fn truncate(
     Ok(())
 }
 
-fn log_truncation(partition: &Partition, truncation: &Truncation) {
+fn log_truncation(partition: &Partition, truncation: &Truncation, disposal: Disposal) {
     let (name, end, high_watermark) = (&partition.name, partition.end_offset(), partition.high_watermark());
     match truncation {
+        Truncation::To(offset) if disposal == Disposal::Keep(Cause::MissedTombstones) => tracing::warn!(
+            topic = %name.topic, partition = %name,
+            "truncating from offset {end} to {offset}, where a transaction begins whose marker the leader may have removed"
+        ),
         Truncation::To(offset) if *offset < high_watermark => tracing::warn!(
             topic = %name.topic, partition = %name,
             "truncating from offset {end} to {offset}, below the high watermark {high_watermark}: the leader lacks \

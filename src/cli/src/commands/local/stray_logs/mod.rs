@@ -1,5 +1,6 @@
 //! `corelog stray-logs`. It runs beside the node, which never serves these files.
 
+mod deletions;
 mod remote;
 mod restore;
 
@@ -9,7 +10,6 @@ use crate::commands::{Streams, Style, Tool, ToolError};
 use clap::{Args, FromArgMatches};
 use corelog_base::Uuid;
 use corelog_log::removal::stray::StrayLog;
-use corelog_log::removal::{Reason, disk};
 use corelog_log_dirs::{all_dirs, tiered};
 use corelog_ring::fs;
 use std::io;
@@ -51,14 +51,14 @@ struct Arguments {
 fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     if !arguments.drop.is_empty() {
         for stray in arguments.drop.iter().map(|path| open(path)).collect::<Result<Vec<_>, _>>()? {
-            disk::delete_log(&stray.path, Reason::Operator).map_err(about(&stray.path))?;
+            stray.delete_as_ordered().map_err(about(&stray.path))?;
             writeln!(streams.document(), "Dropped {} ({} bytes).", stray.path.display(), stray.bytes)?;
         }
         return Ok(());
     }
     let config = config_of_existing(&arguments.node, streams)?;
     if let Some(path) = &arguments.restore {
-        return restore::run(&open(path)?, &config.log_dirs, &arguments.target, streams);
+        return restore::run(&open(path)?, &config, &arguments.target, streams);
     }
     if let Some((text, dir)) = arguments.drop_remote.as_ref().zip(config.log_dirs.first()) {
         let topic_id = Uuid::parse(text).ok_or_else(|| failed(format!("{text:?} is not a topic id")))?;

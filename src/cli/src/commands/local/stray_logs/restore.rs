@@ -1,5 +1,6 @@
 //! Produces the records of a stray log again. Their offsets may have been used since, so they cannot go back into the files.
 
+use super::deletions::Deletions;
 use super::{about, failed};
 use crate::client::producer::{NewRecord, Producer, ProducerConfig};
 use crate::client::{Cluster, Options};
@@ -7,6 +8,8 @@ use crate::commands::records::console_producer::producer;
 use crate::commands::{Streams, ToolError, connect};
 use clap::Args;
 use corelog_base::{Offset, ProducerId, TimestampMs};
+use corelog_config::Config;
+use corelog_log::format::files::read_partition_metadata;
 use corelog_log::removal::comparison::{LogBatches, LogCursor};
 use corelog_log::removal::stray::StrayLog;
 use corelog_record::control::EndTxnMarker;
@@ -30,27 +33,33 @@ pub struct Target {
     /// A file with producer properties, such as security.protocol
     #[arg(long, value_name = "FILE", requires = "restore")]
     command_config: Option<PathBuf>,
+    /// Also restore records that were deleted or overwritten in the partition, or may have been
+    #[arg(long, requires = "restore")]
+    include_deleted: bool,
 }
 
-pub fn run(
-    stray: &StrayLog,
-    log_dirs: &[PathBuf],
-    target: &Target,
-    streams: &mut Streams<'_>,
-) -> Result<(), ToolError> {
+pub fn run(stray: &StrayLog, config: &Config, target: &Target, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     let properties = target.command_config.as_deref().map(connect::load).transpose()?.unwrap_or_default();
     let options = Options::of(target.bootstrap_server.as_deref().unwrap_or_default(), "stray-logs", &properties)?;
     let (mut producer, topic) = (
         producer(Cluster::new(options), ProducerConfig::of(&properties)?),
         target.topic.as_deref().unwrap_or_default(),
     );
-    let dirs = stray.path.parent().into_iter().chain(log_dirs.iter().map(PathBuf::as_path));
+    let dirs = stray.path.parent().into_iter().chain(config.log_dirs.iter().map(PathBuf::as_path));
     let live = dirs.map(|dir| dir.join(stray.partition.to_string())).find(|path| fs::exists(path));
+    let is_same_topic = |path: &&PathBuf| {
+        stray.topic_id.is_none() || read_partition_metadata(path).is_ok_and(|id| id == stray.topic_id)
+    };
+    let replica = live.as_ref().filter(is_same_topic);
+    let deletions = replica
+        .filter(|_| !target.include_deleted)
+        .map(|path| Deletions::find(stray, path, config).map_err(about(path)));
+    let (deletions, is_unchecked) = (deletions.transpose()?.unwrap_or_default(), replica.is_none());
     let mut log = live.map(|path| LogCursor::open(&path).map_err(about(&path))).transpose()?;
     let unreadable = &about(&stray.path);
     let (outcomes, mut batches) =
-        (outcomes(&stray.path).map_err(unreadable)?, LogBatches::open(&stray.path).map_err(unreadable)?);
-    let (mut restored, mut present, mut uncommitted) = (0, 0, 0);
+        (outcomes(&stray.files).map_err(unreadable)?, LogBatches::open(&stray.files).map_err(unreadable)?);
+    let (mut restored, mut present, mut uncommitted, mut deleted) = (0, 0, 0, 0);
     while let Some(batch) = batches.next_from(Offset::ZERO).map_err(unreadable)? {
         let header = batch
             .header
@@ -64,17 +73,29 @@ pub fn run(
         } else if header.is_transactional() && outcome.is_none_or(|(_, is_committed)| !is_committed) {
             uncommitted += count;
         } else {
-            send(&mut producer, topic, &batches.read(&batch).map_err(unreadable)?)?;
-            restored += count;
+            let sent = send(&mut producer, topic, &batches.read(&batch).map_err(unreadable)?, &deletions)?;
+            (restored, deleted) = (restored + sent, deleted + count - sent);
         }
     }
     flush(&mut producer)?;
-    Ok(writeln!(
+    writeln!(
         streams.document(),
         "Restored {restored} records to {topic}. Left out: {present} that {} has, and {uncommitted} without a commit marker. The \
          stray log stays until you drop it.",
         stray.partition
-    )?)
+    )?;
+    if deleted > 0 {
+        writeln!(
+            streams.document(),
+            "Also left out: {deleted} that were or may have been deleted or overwritten since. --include-deleted restores them."
+        )?;
+    } else if is_unchecked {
+        writeln!(
+            streams.document(),
+            "This node has no replica of that partition, so it cannot tell which of them were deleted since."
+        )?;
+    }
+    Ok(())
 }
 
 /// Whether each transaction was committed, by producer and the offset of its marker.
@@ -89,11 +110,16 @@ fn outcomes(dir: &Path) -> io::Result<BTreeMap<(ProducerId, Offset), bool>> {
     Ok(outcomes)
 }
 
-fn send(producer: &mut Producer, topic: &str, batch: &[u8]) -> Result<(), ToolError> {
-    let batch = BatchView::parse(batch).map_err(failed)?;
+/// Returns how many records were sent.
+fn send(producer: &mut Producer, topic: &str, batch: &[u8], deletions: &Deletions) -> Result<i64, ToolError> {
+    let (batch, mut sent) = (BatchView::parse(batch).map_err(failed)?, 0);
     let (header, body) = (batch.header(), batch.unpacked(DECOMPRESSED_BYTES_MAX).map_err(failed)?);
     for record in Records::new(&body, header.count()) {
         let record = record.map_err(failed)?;
+        if deletions.contains(header.base_offset().plus(record.offset_delta.into()), record.key) {
+            continue;
+        }
+        sent += 1;
         let headers =
             record.headers.iter().map(|(name, value)| (String::from_utf8_lossy(name).into(), value.map(Vec::from)));
         let copy = NewRecord {
@@ -104,7 +130,7 @@ fn send(producer: &mut Producer, topic: &str, batch: &[u8]) -> Result<(), ToolEr
         let created = TimestampMs(header.base_timestamp().0.saturating_add(record.timestamp_delta));
         producer.send(topic, &copy, if header.is_log_append_time() { header.max_timestamp() } else { created })?;
     }
-    if producer.buffered() > BUFFERED_BYTES_MAX { flush(producer) } else { Ok(()) }
+    if producer.buffered() > BUFFERED_BYTES_MAX { flush(producer).map(|()| sent) } else { Ok(sent) }
 }
 
 fn flush(producer: &mut Producer) -> Result<(), ToolError> {

@@ -232,6 +232,11 @@ fn partition_data(ctx: &RequestContext, key: &Key, fetched: &Fetched) -> Partiti
         }),
         ..PartitionData::default()
     };
+    if let Some(compaction) = &fetched.compaction {
+        data.compaction_started_before = compaction.started_before.0;
+        data.compaction_finished_before = compaction.finished_before.0;
+        data.tombstones_removed_before = compaction.tombstones_removed_before.0;
+    }
     if ctx.api_version >= WITH_LEADER {
         if let Some(&(epoch, end_offset)) = fetched.diverging.as_deref() {
             data.diverging_epoch = EpochEndOffset { epoch, end_offset };

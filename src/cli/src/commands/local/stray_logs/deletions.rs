@@ -1,0 +1,59 @@
+//! Finds the records of a stray log that were deleted or overwritten in its partition.
+
+use corelog_base::{Offset, TopicPartition};
+use corelog_config::Config;
+use corelog_log::format::checkpoint::{CLEANED, LOG_STARTS, OffsetCheckpoint};
+use corelog_log::gaps::GapHistory;
+use corelog_log::removal::comparison::{ComparedLog, Comparison};
+use corelog_log::removal::missing_keys::MissingKeys;
+use corelog_log::removal::stray::StrayLog;
+use corelog_log_dirs::MetadataInfo;
+use corelog_metadata::ResourceType;
+use corelog_ring::fs;
+use std::io;
+use std::path::Path;
+
+/// The default knows of none.
+#[derive(Default)]
+pub(super) struct Deletions {
+    log_start: Offset,
+    /// For a compacted topic, with the offset before which its tombstones may be gone.
+    keys: Option<(MissingKeys, Offset)>,
+}
+
+impl Deletions {
+    /// `log` is the directory of the partition's replica.
+    pub fn find(stray: &StrayLog, log: &Path, config: &Config) -> io::Result<Self> {
+        let checkpoint = |file| read_checkpoint(&log.with_file_name(file), &stray.partition);
+        let log_start = checkpoint(LOG_STARTS)?.unwrap_or_default();
+        let gaps = GapHistory::read(log)?.with_checkpoint(checkpoint(CLEANED)?);
+        if gaps.compacted_before == Offset::ZERO && !is_compacted(&stray.partition.topic, config)? {
+            return Ok(Self { log_start, keys: None });
+        }
+        let removed_before = gaps.tombstones_removed_before;
+        let log = ComparedLog { dir: log.to_owned(), start: log_start, is_replicated: false, compacted: Some(gaps) };
+        let mut comparison = Comparison::open(&stray.files, log)?;
+        comparison.keys.lift_memory_limit();
+        while comparison.step(u64::MAX)?.is_none() {}
+        Ok(Self { log_start, keys: Some((comparison.keys, removed_before)) })
+    }
+
+    pub fn contains(&self, offset: Offset, key: Option<&[u8]>) -> bool {
+        let by_key = self.keys.as_ref().zip(key);
+        offset < self.log_start || by_key.is_some_and(|((keys, removed), key)| !keys.is_latest(key, offset, *removed))
+    }
+}
+
+fn read_checkpoint(path: &Path, partition: &TopicPartition) -> io::Result<Option<Offset>> {
+    let bytes = if fs::exists(path) { fs::read(path)? } else { Vec::new() };
+    Ok(OffsetCheckpoint::decode(&String::from_utf8_lossy(&bytes)).and_then(|offsets| offsets.get(partition)))
+}
+
+fn is_compacted(topic: &str, config: &Config) -> io::Result<bool> {
+    const DEFAULT: &str = "log.cleanup.policy";
+    let metadata = MetadataInfo::read(config).map_err(|error| io::Error::other(error.to_string()))?;
+    let image = metadata.log.image();
+    let policy = image.config_value(ResourceType::Topic, topic, "cleanup.policy");
+    let policy = policy.or(image.config_value(ResourceType::Broker, "", DEFAULT)).or(config.settings.text(DEFAULT));
+    Ok(policy.is_some_and(|policy| policy.contains("compact")))
+}

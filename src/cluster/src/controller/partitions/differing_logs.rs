@@ -1,0 +1,39 @@
+//! Replicas of compacted partitions that may have deleted keys, as their brokers report in each heartbeat. They lead only if no other
+//! complete replica can.
+
+use crate::controller::draft::Draft;
+use corelog_base::{BrokerId, TopicIdPartition};
+use corelog_protocol::messages::extended::BrokerHeartbeatRequest;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct DifferingLogs(BTreeMap<BrokerId, Arc<BTreeSet<TopicIdPartition>>>);
+
+impl DifferingLogs {
+    pub(crate) fn contains(&self, broker: BrokerId, id: &TopicIdPartition) -> bool {
+        self.0.get(&broker).is_some_and(|logs| logs.contains(id))
+    }
+
+    /// Also moves the leadership of these logs away, where that is possible.
+    pub(crate) fn take_report(&mut self, draft: &mut Draft, request: &BrokerHeartbeatRequest) {
+        let broker = BrokerId(request.broker_id);
+        let ids = request
+            .differing_logs
+            .iter()
+            .map(|it| TopicIdPartition { topic_id: it.topic_id, partition: it.partition_index });
+        let logs = Arc::new(BTreeSet::from_iter(ids.filter(|id| draft.image().partition(id).is_some())));
+        if logs.is_empty() {
+            self.0.remove(&broker);
+        } else {
+            self.0.insert(broker, logs.clone());
+        }
+        draft.differing_logs = self.clone();
+        for id in logs.iter() {
+            if draft.image().partition(id).is_some_and(|it| it.leader == broker && it.isr.len() > 1) {
+                draft.change_partition(*id, |_| {});
+            }
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! What is known about the offsets that a log lacks. A gap does not show whether it held an old value, a tombstone or a lost record.
+//!
+//! Invariants:
+//! - The history is durable before the gap that it explains.
+//! - A log gets a gap that may have held a tombstone or marker for one of its records only after `may_differ` is set.
+
+use crate::core::Log;
+use corelog_base::Offset;
+use corelog_ring::fs;
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+/// In a partition's directory. Most logs have none, and Apache Kafka ignores it.
+pub const GAPS_FILE: &str = "corelog-gaps";
+/// The oldest is forgotten, and checked again when a reader gets there.
+const LOST_RANGES_MAX: usize = 1024;
+
+/// How far a replica is compacted, as it reports to the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Compaction {
+    /// Compaction has touched nothing from here on.
+    pub started_before: Offset,
+    /// Every record is gone that one before this offset supersedes.
+    pub finished_before: Offset,
+    /// No tombstone or transaction marker from here on has expired.
+    pub tombstones_removed_before: Offset,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GapHistory {
+    /// As in [`Compaction::started_before`], also for batches that came from another replica.
+    pub compacted_before: Offset,
+    pub tombstones_removed_before: Offset,
+    /// The log is a copy of one that was compacted up to here, so it needs no earlier tombstone.
+    pub source_compacted_before: Offset,
+    /// The log may have keys that were deleted, or lack values. Only an operator resets this.
+    pub may_differ: bool,
+    /// Offsets that a repair found on no replica.
+    lost: Vec<Range<Offset>>,
+}
+
+/// A follower before it appends a fetch response.
+#[derive(Clone, Copy, Debug)]
+pub struct Fetch {
+    pub log_end: Offset,
+    pub is_log_empty: bool,
+    /// The response lacks offsets.
+    pub has_gap: bool,
+    pub leader: Compaction,
+}
+
+/// What a repair has taken from one replica for a hole.
+#[derive(Clone, Debug)]
+pub struct Fill {
+    pub offsets: Range<Offset>,
+    pub source: Compaction,
+    /// The source lacks offsets.
+    pub has_gap: bool,
+    /// The source may have records that compaction had removed here.
+    pub may_add_records: bool,
+    pub has_transactions: bool,
+}
+
+static NO_GAPS: GapHistory = GapHistory {
+    compacted_before: Offset::ZERO,
+    tombstones_removed_before: Offset::ZERO,
+    source_compacted_before: Offset::ZERO,
+    may_differ: false,
+    lost: Vec::new(),
+};
+
+impl GapHistory {
+    /// `cleaned` is the cleaner's checkpoint.
+    pub fn compaction(&self, cleaned: Option<Offset>) -> Compaction {
+        Compaction {
+            started_before: self.compacted_before,
+            finished_before: cleaned.unwrap_or_default().max(self.tombstones_removed_before),
+            tombstones_removed_before: self.tombstones_removed_before,
+        }
+    }
+
+    pub fn note_compaction(&mut self, before: Offset, tombstones_removed_before: Offset) {
+        self.compacted_before = self.compacted_before.max(before);
+        self.tombstones_removed_before = self.tombstones_removed_before.max(tombstones_removed_before);
+    }
+
+    /// Whether the leader has removed a tombstone or marker that this log may need.
+    pub fn misses_tombstones(&self, fetch: &Fetch) -> bool {
+        let needed_from = fetch.log_end.max(self.source_compacted_before);
+        fetch.has_gap && !fetch.is_log_empty && fetch.leader.tombstones_removed_before > needed_from
+    }
+
+    /// A second call with the same fetch changes nothing.
+    pub fn note_fetch(&mut self, fetch: &Fetch) {
+        let ahead = |offset: Offset| if offset > fetch.log_end { offset } else { Offset::ZERO };
+        let (misses, finished) = (self.misses_tombstones(fetch), ahead(fetch.leader.finished_before));
+        if self.source_compacted_before > fetch.log_end && !misses {
+            // A less compacted leader sends values whose tombstones are needed after all.
+            self.source_compacted_before = self.source_compacted_before.min(finished);
+        } else if fetch.is_log_empty || misses {
+            self.source_compacted_before = finished;
+        }
+        self.may_differ |= misses;
+        if fetch.has_gap {
+            self.note_compaction(ahead(fetch.leader.started_before), ahead(fetch.leader.tombstones_removed_before));
+        }
+    }
+
+    /// `own` is this log's compaction before the repair.
+    pub fn note_fill(&mut self, fill: &Fill, own: Compaction, log_start: Offset) {
+        let (Range { start, end }, source) = (fill.offsets.clone(), fill.source);
+        let removed_before = source.tombstones_removed_before.min(end);
+        let lacks_tombstone = fill.has_gap && start > log_start && removed_before > start.max(own.finished_before);
+        let revives_key = own.tombstones_removed_before > end.max(source.finished_before);
+        // Compaction drops a transaction from the index together with its aborted records.
+        let revives_aborted = fill.has_transactions && own.started_before > end && source.finished_before < end;
+        self.may_differ |= lacks_tombstone || (fill.may_add_records && (revives_key || revives_aborted));
+        if fill.has_gap {
+            self.note_compaction(source.started_before, removed_before);
+        }
+    }
+
+    pub fn note_lost(&mut self, mut offsets: Range<Offset>) {
+        let Range { start, end } = offsets;
+        for other in self.lost.extract_if(.., |it| it.start <= end && start <= it.end) {
+            offsets = offsets.start.min(other.start)..offsets.end.max(other.end);
+        }
+        self.lost.drain(..self.lost.len().saturating_sub(LOST_RANGES_MAX - 1));
+        self.lost.push(offsets);
+    }
+
+    /// Whether a repair has given up all of `offsets`.
+    pub fn is_lost(&self, offsets: &Range<Offset>) -> bool {
+        self.lost.iter().any(|lost| lost.start <= offsets.start && offsets.end <= lost.end)
+    }
+
+    /// A malformed file counts as none. Blocking.
+    pub fn read(dir: &Path) -> io::Result<Self> {
+        let path = dir.join(GAPS_FILE);
+        match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            bytes => Ok(Self::decode(&String::from_utf8_lossy(&bytes?)).unwrap_or_else(|| {
+                tracing::warn!(file = %path.display(), "ignoring a malformed file");
+                Self::default()
+            })),
+        }
+    }
+
+    /// If the cleaner's checkpoint is ahead, Apache Kafka or an older release has compacted the log, and any tombstone may be gone.
+    pub fn with_checkpoint(mut self, cleaned: Option<Offset>) -> Self {
+        if let Some(cleaned) = cleaned.filter(|cleaned| *cleaned > self.compacted_before) {
+            self.note_compaction(cleaned, cleaned);
+        }
+        self
+    }
+
+    /// Durable. Blocking.
+    pub fn write(&self, dir: &Path) -> io::Result<()> {
+        fs::write_atomic(&dir.join(GAPS_FILE), self.encode().as_bytes())
+    }
+
+    pub(crate) fn encode(&self) -> String {
+        let Self { compacted_before, tombstones_removed_before, source_compacted_before, may_differ, lost } = self;
+        let offsets = format!("{compacted_before} {tombstones_removed_before} {source_compacted_before}");
+        let lost = String::from_iter(lost.iter().map(|range| format!("{} {}\n", range.start, range.end)));
+        let body = format!("0\n{offsets} {}\n{lost}", u8::from(*may_differ));
+        format!("{:08x}\n{body}", crc32c::crc32c(body.as_bytes()))
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        let (_, body) =
+            text.split_once('\n').filter(|(crc, body)| *crc == format!("{:08x}", crc32c::crc32c(body.as_bytes())))?;
+        let numbers: Vec<i64> = body.split_whitespace().map(|word| word.parse().ok()).collect::<Option<_>>()?;
+        let [0, compacted, removed, source, may_differ, ref lost @ ..] = numbers[..] else { return None };
+        Some(Self {
+            compacted_before: Offset(compacted),
+            tombstones_removed_before: Offset(removed),
+            source_compacted_before: Offset(source),
+            may_differ: may_differ != 0,
+            lost: lost.chunks_exact(2).map(|pair| Offset(pair[0])..Offset(pair[1])).collect(),
+        })
+    }
+
+    pub(crate) fn shared(self) -> Option<Arc<Self>> {
+        (self != NO_GAPS).then(|| Arc::new(self))
+    }
+}
+
+impl Log {
+    #[inline]
+    pub fn gaps(&self) -> &GapHistory {
+        self.gaps.as_deref().unwrap_or(&NO_GAPS)
+    }
+
+    /// `None` while another job changes the log's files. Otherwise the log stays in place until [`Self::end_gaps_update`].
+    pub fn begin_gaps_update(&mut self) -> Option<GapHistory> {
+        (!self.replacing && !std::mem::replace(&mut self.is_writing_gaps, true)).then(|| self.gaps().clone())
+    }
+
+    /// `written` is `None` after a failure.
+    pub fn end_gaps_update(&mut self, written: Option<GapHistory>) {
+        self.is_writing_gaps = false;
+        self.gaps = written.map_or(self.gaps.take(), GapHistory::shared);
+    }
+}

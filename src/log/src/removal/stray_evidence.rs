@@ -1,0 +1,80 @@
+//! Decides whether a stray log may be deleted. Pure.
+
+use super::comparison::Compared;
+use super::{Cause, Reason};
+use corelog_base::{Offset, Uuid};
+
+/// The partition's replica on this broker, which is in sync and has no fault.
+#[derive(Clone, Copy, Debug)]
+pub struct HealthyReplica {
+    pub log_start: Offset,
+    /// Earlier records are committed and durable.
+    pub safe_end: Offset,
+}
+
+/// What is known about one stray log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StrayEvidence {
+    /// This broker has seen the deletion of its topic.
+    pub deleted_topic: Option<Uuid>,
+    pub replica: Option<HealthyReplica>,
+    pub compared: Option<Compared>,
+    /// An operator has ordered the rebuild, all elections since were clean, and this is the high watermark.
+    pub ordered_rebuild_end: Option<Offset>,
+}
+
+impl StrayEvidence {
+    /// `None` if the stray log has to stay.
+    pub fn reason(&self, cause: Cause) -> Option<Reason> {
+        let replica = match (cause, self.deleted_topic) {
+            (Cause::Unknown, _) | (Cause::Journal, None) => return None,
+            (_, Some(topic_id)) => return Some(Reason::ReplicaDeleted(topic_id)),
+            (_, None) => self.replica?,
+        };
+        let is_replaced = matches!(cause, Cause::Rebuild | Cause::MissedTombstones);
+        if is_replaced && self.ordered_rebuild_end.is_some_and(|end| replica.safe_end >= end) {
+            return Some(Reason::Operator);
+        }
+        match self.compared.filter(|compared| replica.safe_end >= compared.shared_end)?.needed_until {
+            Some(end) => (replica.log_start >= end).then_some(Reason::BelowLogStart(replica.log_start)),
+            None => Some(Reason::Copied),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn evidence(compared: Option<(i64, Option<i64>)>) -> StrayEvidence {
+        let compared =
+            compared.map(|(shared, needed)| Compared { shared_end: Offset(shared), needed_until: needed.map(Offset) });
+        let replica = Some(HealthyReplica { log_start: Offset(10), safe_end: Offset(50) });
+        StrayEvidence { replica, compared, ..StrayEvidence::default() }
+    }
+
+    #[test]
+    fn a_stray_log_goes_only_when_each_record_is_durable_in_the_log_or_before_its_start() {
+        for (compared, reason) in [
+            (None, None),
+            (Some((50, None)), Some(Reason::Copied)),
+            (Some((51, None)), None),
+            (Some((50, Some(11))), None),
+            (Some((50, Some(10))), Some(Reason::BelowLogStart(Offset(10)))),
+            (Some((51, Some(10))), None),
+        ] {
+            for cause in [Cause::Damage, Cause::Truncation, Cause::Rebuild, Cause::MissedTombstones, Cause::Move] {
+                assert_eq!(evidence(compared).reason(cause), reason, "{compared:?} {cause:?}");
+                assert_eq!(StrayEvidence { replica: None, ..evidence(compared) }.reason(cause), None);
+            }
+            assert_eq!([Cause::Unknown, Cause::Journal].map(|cause| evidence(compared).reason(cause)), [None; 2]);
+        }
+    }
+
+    #[test]
+    fn an_ordered_rebuild_drops_the_old_log_once_the_new_one_is_durable() {
+        let ordered = |end| StrayEvidence { ordered_rebuild_end: Some(Offset(end)), ..evidence(None) };
+        assert_eq!([50, 51].map(|end| ordered(end).reason(Cause::Rebuild)), [Some(Reason::Operator), None]);
+        assert_eq!(ordered(50).reason(Cause::Truncation), None);
+    }
+}

@@ -1,0 +1,139 @@
+//! No index, checkpoint or missing file costs a record by itself.
+
+use super::many::{dirs, wanted};
+use super::removal::{batch_len, filled, flip, intact_in};
+use crate::format::checkpoint::LOG_STARTS;
+use crate::format::files::FileKind;
+use crate::recovery::loss::Loss;
+use crate::removal::replace::SEGMENT_FILES;
+use crate::removal::stray::StrayLog;
+use crate::test_support::*;
+use crate::{Log, LogConfig, Recovery, UnrecoveredLog, Wanted};
+use corelog_base::{Now, Offset, TimestampMs, TopicPartition};
+use std::fs;
+use std::path::Path;
+
+/// How many segments a retention of one second deletes, so long after `NOW_MS`.
+fn expired_after(log: &mut Log, ms: i64) -> usize {
+    let now = Now { wall: TimestampMs(NOW_MS + ms), ..now() };
+    log.set_config(LogConfig { retention_ms: 1000, ..LogConfig::default() });
+    let ages = log.look_at_ages(now).map_or_else(Vec::new, |look| look.run().unwrap());
+    log.note_ages(&ages);
+    log.expired(log.end_offset(), now).map_or(0, |expired| expired.segments)
+}
+
+#[test]
+fn retention_goes_by_the_batches_whatever_the_time_index_says() {
+    let damages: [fn(&mut Vec<u8>); 5] = [
+        |index| index.resize(1200, 0),
+        |index| index.truncate(12),
+        |index| index.clear(),
+        |index| *index.iter_mut().nth_back(9).unwrap() = 0,
+        |index| *index.iter_mut().nth_back(10).unwrap() = 1,
+    ];
+    for damage in damages {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        for at in [0, 10, 20, 500, 30, 40] {
+            append(&mut log, batch(1, 5000, at));
+        }
+        log.roll(now());
+        append(&mut log, batch(1, 10, 9000));
+        let path = FileKind::TimeIndex.path(log.dir(), Offset::ZERO);
+        log.close().unwrap();
+        let mut index = fs::read(&path).unwrap();
+        damage(&mut index);
+        fs::write(path, index).unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        assert_eq!([1500, 1501].map(|ms| expired_after(&mut log, ms)), [0, 1]);
+    }
+}
+
+#[test]
+fn a_segment_that_has_vanished_expires_with_the_next() {
+    let dir = tempfile::tempdir().unwrap();
+    filled(dir.path()).close().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    SEGMENT_FILES.iter().for_each(|kind| _ = fs::remove_file(kind.path(log.dir(), Offset::ZERO)));
+    assert_eq!([1000, 1001].map(|ms| expired_after(&mut log, ms)), [0, 3]);
+}
+
+/// Writes three segments of five records, stops, lets `damage` change the log directory, and starts as a member.
+fn restarted(dir: &Path, wanted: &Wanted, is_clean: bool, damage: impl FnOnce()) -> (Log, Option<Loss>) {
+    let before = dirs(&[dir]);
+    let mut log = before.open_or_create(wanted, now()).unwrap();
+    for _ in 0..3 {
+        log.roll(now());
+        append(&mut log, batch(5, 100, 0));
+    }
+    before.close_all(vec![(log, Offset(15))], 1);
+    before.dirs()[0].write_checkpoints().unwrap();
+    if is_clean {
+        before.dirs()[0].write_clean_shutdown(1).unwrap();
+    }
+    drop(before);
+    damage();
+    let after = dirs(&[dir]);
+    after.mark_damaged_logs();
+    after.open_ahead(vec![wanted.clone()], 1, now(), || now().mono);
+    (after.take_opened(&wanted.id).unwrap(), after.take_loss(&wanted.id))
+}
+
+#[test]
+fn the_missing_first_segment_of_a_compacted_log_is_damage_also_after_a_crash() {
+    let (dir, config) =
+        (tempfile::tempdir().unwrap(), LogConfig { compact: true, delete: false, ..LogConfig::default() });
+    let (log, loss) = restarted(dir.path(), &Wanted { config: config.into(), ..wanted(0) }, false, || {
+        SEGMENT_FILES.iter().for_each(|kind| _ = fs::remove_file(kind.path(&dir.path().join("t-0"), Offset::ZERO)));
+    });
+    assert_eq!((log.start_offset(), loss), (Offset::ZERO, Some(Loss::Segment(Offset::ZERO))));
+}
+
+#[test]
+fn a_wrong_checkpoint_of_the_log_start_offset_deletes_nothing() {
+    for (start, is_clean, served) in [(12, true, 3), (99, true, 3), (99, false, 0)] {
+        let dir = tempfile::tempdir().unwrap();
+        let damage = || fs::write(dir.path().join(LOG_STARTS), format!("0\n1\nt 0 {start}\n")).unwrap();
+        let (mut log, _) = restarted(dir.path(), &wanted(0), is_clean, damage);
+        let kept = StrayLog::list(dir.path()).unwrap().iter().flat_map(|stray| intact_in(&stray.files)).count();
+        assert_eq!((log.start_offset(), all(&mut log).len(), kept), (Offset::ZERO, served, 3 - served));
+    }
+}
+
+/// Recovers a segment that has a batch for each offset and leader epoch, and returns the offsets that it serves.
+fn recovered(batches: &[(i64, i32)], is_only_copy: bool) -> Vec<i64> {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, one) = (dir.path().join("t-0"), batch(1, 100, 0));
+    let bytes = batches
+        .iter()
+        .flat_map(|(offset, epoch)| [&offset.to_be_bytes(), &one[8..12], &epoch.to_be_bytes(), &one[16..]].concat());
+    fs::create_dir(&path)
+        .and_then(|()| fs::write(FileKind::Log.path(&path, Offset::ZERO), Vec::from_iter(bytes)))
+        .unwrap();
+    let mut log = UnrecoveredLog::open(path, TopicPartition::new("t", 0), LogConfig::default()).unwrap();
+    log.is_only_copy = is_only_copy;
+    all(&mut log.recover(UNCLEAN, now()).unwrap()).into_iter().map(|(base, _)| base).collect()
+}
+
+#[test]
+fn a_leader_epoch_costs_a_batch_only_if_it_stands_alone_and_another_replica_exists() {
+    let (falling, lone) = ([(0, 7), (1, 7), (2, 0), (3, 0)], [(0, 1), (1, 1), (2, 0), (3, 1)]);
+    assert_eq!([recovered(&falling, true), recovered(&falling, false), recovered(&lone, true)], [[0, 1, 2, 3]; 3]);
+    assert_eq!(recovered(&lone, false), [0, 1]);
+}
+
+#[test]
+fn a_segment_with_more_offsets_than_an_index_can_name_is_split() {
+    let far = 1 << 32;
+    assert_eq!(recovered(&[(0, 0), (far, 0), (far + 1, 0)], true), [0, far, far + 1]);
+    assert_eq!(recovered(&[(0, 0), (far + 1, 0), (2, 0)], true), [0], "a wrong bit");
+}
+
+#[test]
+fn a_damaged_batch_is_kept_once() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(filled(dir.path()));
+    flip(dir.path(), 23, 100, 0);
+    let mut log = open(dir.path(), &LogConfig::default(), Recovery { recovery_point: Offset(30), ..UNCLEAN });
+    assert_eq!((all(&mut log).len(), StrayLog::list(dir.path()).unwrap()[0].bytes), (29, batch_len() as u64));
+}
