@@ -1,7 +1,7 @@
 //! Rebuilding what a segment's data determines: its end, its indexes, the epochs, the producers. Blocking.
 
 use crate::appending::append::replay_producer;
-use crate::format::epochs::Epochs;
+use crate::format::epochs::{EpochStart, Epochs};
 use crate::format::files::FileKind;
 use crate::format::index::{Entry, Index, OffsetEntry, TimeEntry};
 use crate::format::scan::{Scanned, Scanner, Unsound};
@@ -33,6 +33,7 @@ pub(crate) fn load_active(
     dir: &Path,
     base: Offset,
     found: &FoundSegment,
+    latest_epoch: Option<EpochStart>,
     now: TimestampMs,
 ) -> io::Result<Option<Segment>> {
     // A restart must not make the segment young again, or a quiet tiered log would never be uploaded.
@@ -54,7 +55,11 @@ pub(crate) fn load_active(
     while let Some(batch) = scanner.next()? {
         let Ok(batch) = batch else { return Ok(None) };
         let as_indexed = !first || offset.is_none_or(|e| e.offset == batch.meta.last);
-        if batch.meta.last < next || !as_indexed {
+        // The leader would refuse every fetch with an epoch that it never had.
+        let latest = latest_epoch.filter(|it| it.start <= batch.meta.base).zip(batch.header);
+        let lacks_epoch =
+            latest.is_some_and(|(latest, header)| (LeaderEpoch(0)..latest.epoch).contains(&header.leader_epoch()));
+        if batch.meta.last < next || !as_indexed || lacks_epoch {
             return Ok(None);
         }
         first = false;

@@ -64,7 +64,7 @@ pub(super) fn load_segments(
         // Checked here, because to a reader a truncated segment looks compacted.
         let is_short =
             is_compacted && log.can_be_repaired && loader.next_base().is_some() && lacks_end(&log.dir, base, &found)?;
-        if !is_short && let Some(segment) = loader.trusted(base, &found, now)? {
+        if !is_short && let Some(segment) = loader.trusted(base, &found, epochs, now)? {
             last_gap_after = None;
             segments.push_back(segment);
             continue;
@@ -129,12 +129,19 @@ impl Loader<'_> {
     }
 
     /// `None` where the segment has to be read.
-    fn trusted(&self, base: Offset, found: &FoundSegment, now: TimestampMs) -> io::Result<Option<Segment>> {
+    fn trusted(
+        &self,
+        base: Offset,
+        found: &FoundSegment,
+        epochs: &Epochs,
+        now: TimestampMs,
+    ) -> io::Result<Option<Segment>> {
+        let latest_epoch = epochs.latest().filter(|_| self.log.can_be_repaired && !self.log.is_only_copy);
         match self.next_base() {
             next if self.recovery.must_check(next) || !index_files_sound(found) => Ok(None),
             Some(next) => Ok(Some(closed_segment(base, found, next))),
             // Only headers are read, so the checkpoint has to confirm the end: a wrong bit could move it.
-            None => Ok(load_active(&self.log.dir, base, found, now)?
+            None => Ok(load_active(&self.log.dir, base, found, latest_epoch, now)?
                 .filter(|active| [Offset::ZERO, active.written.next].contains(&self.recovery.recovery_point))),
         }
     }
