@@ -60,6 +60,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has set aside records that their partitions lack; run corelog stray-logs"
           runbook_url: docs/operate/STRAY_LOGS.md#restoring-or-dropping-one
+      - alert: LogNeedsAttention
+        expr: corelog_log_warnings{kind=~"may_differ|records_lost|repair"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has logs with the warning {{ $labels.kind }}; /health names them"
+          runbook_url: docs/reference/HEALTH.md#warnings-about-logs
       - alert: LogDirFillsUp
         expr: corelog_log_dir_free_bytes / corelog_log_dir_total_bytes < 0.15
         for: 10m
