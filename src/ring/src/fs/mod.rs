@@ -67,7 +67,7 @@ pub fn fs_kind(path: &Path) -> io::Result<FsKind> {
 /// Bytes free for this process and bytes in all, of the file system on which `path` lies.
 pub fn free_and_total_bytes(path: &Path) -> io::Result<(u64, u64)> {
     if let Some(disk) = sim::disk() {
-        return Ok((disk.free_bytes(path), sim::Disk::BYTES));
+        return Ok((disk.free_bytes(path), disk.total_bytes(path)));
     }
     let stat = statfs::statfs(path)?;
     let block = stat.block_size() as u64;

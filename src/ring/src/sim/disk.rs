@@ -6,7 +6,7 @@
 //!
 //! Space is counted in bytes, and holes take none. A full mount takes the part of a write that fits, and no new name.
 
-use super::machine::{Machine, Process};
+use super::machine::{Crash, Machine, Process};
 use super::mount::{self, Mount};
 use super::{random, world};
 use crate::file::OpenMode;
@@ -225,8 +225,8 @@ pub(super) async fn wait() {
 pub struct Disk(Machine);
 
 impl Disk {
-    /// The size of each mount.
-    pub const BYTES: u64 = 1 << 40;
+    /// The size of a mount that was not shrunk.
+    const BYTES: u64 = 1 << 40;
 
     fn look<R>(self, look: impl FnOnce(&FileSystem) -> R) -> R {
         look(&world().disks.borrow()[self.0.0])
@@ -255,6 +255,10 @@ impl Disk {
 
     pub fn free_bytes(self, path: &Path) -> u64 {
         self.look(|fs| fs.free_bytes(mount::of(key(path))) as u64)
+    }
+
+    pub fn total_bytes(self, path: &Path) -> u64 {
+        self.look(|fs| fs.mounts.get(mount::of(key(path)))?.total_bytes).map_or(Self::BYTES, |bytes| bytes as u64)
     }
 
     pub fn stat(self, path: &Path) -> io::Result<DirEntry> {
@@ -379,11 +383,31 @@ impl File {
     pub fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         world().record(crc32c::crc32c(bytes).into());
         super::executor::charge_write();
+        if self.disk.0.file_to_tear().is_some_and(|name| self.has_in_path(name)) {
+            self.tear(bytes, position as usize)?;
+        }
         let fits = self.disk.look(|fs| fs.len_max(self.inode)).saturating_sub(position as usize).min(bytes.len());
         if fits > 0 || bytes.is_empty() {
             self.write(Write::At(position as usize, bytes[..fits].to_vec()))?;
         }
         if fits < bytes.len() { Err(no_space()) } else { Ok(()) }
+    }
+
+    fn has_in_path(&self, name: &str) -> bool {
+        self.disk.look(|fs| fs.names.iter().any(|(path, it)| *it == Entry::File(self.inode) && path.contains(name)))
+    }
+
+    /// Cuts the power when only the first sectors of a write have reached the device. Does nothing if its data fits into one.
+    fn tear(&self, bytes: &[u8], position: usize) -> io::Result<()> {
+        let last_sector = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) / SECTOR_BYTES;
+        if last_sector == 0 || Machine::current() != self.disk.0 {
+            return Ok(());
+        }
+        let sectors = 1 + random(last_sector as u64) as usize;
+        self.write(Write::At(position, bytes[..sectors * SECTOR_BYTES].to_vec()))?;
+        self.sync()?;
+        self.disk.0.crash(Crash::PowerCut);
+        Err(io::Error::from_raw_os_error(libc::EIO))
     }
 
     /// Allocates the first `len` bytes without changing the length.

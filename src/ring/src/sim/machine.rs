@@ -55,6 +55,8 @@ struct Running {
     cores: Vec<local::Receiver<()>>,
     /// The disk operations left before a crash.
     planned_crash: Option<(u64, Crash)>,
+    /// See [`Machine::cut_power_during_write`].
+    file_to_tear: Option<&'static str>,
 }
 
 impl Machine {
@@ -143,6 +145,20 @@ impl Machine {
     /// Ends the process after so many further changes to the disk: in the middle of a checkpoint or a truncation.
     pub fn crash_after_disk_operations(self, operations: u64, crash: Crash) {
         self.running(|running| running.planned_crash = Some((operations, crash)));
+    }
+
+    /// Cuts the power in the middle of the next write of several sectors to a file with `name` in its path.
+    pub fn cut_power_during_write(self, name: &'static str) {
+        self.running(|running| running.file_to_tear = Some(name));
+    }
+
+    pub(super) fn file_to_tear(self) -> Option<&'static str> {
+        self.running(|running| running.file_to_tear)?
+    }
+
+    /// Resets the connections from `client`, and refuses its new ones for a while, as a firewall does.
+    pub fn refuse(self, client: Self, duration: Duration) {
+        world().network.borrow_mut().refuse(client, self, world().now.get().plus(duration));
     }
 
     /// Sends the process a signal.

@@ -53,6 +53,8 @@ thread_local! {
 pub(super) struct World {
     pub(super) now: Cell<Instant>,
     pub(super) timers: RefCell<Timers>,
+    /// The sum of the steps of the wall clock.
+    wall_ahead: Cell<Duration>,
     random: Cell<u64>,
     trace: Cell<u64>,
     hiccups: Cell<Hiccups>,
@@ -67,7 +69,7 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn wall(&self) -> TimestampMs {
-        TimestampMs(START_WALL_MS + self.now.get().since(START).as_millis() as i64)
+        TimestampMs(START_WALL_MS + (self.now.get().since(START) + self.wall_ahead.get()).as_millis() as i64)
     }
 
     fn record(&self, event: u64) {
@@ -137,6 +139,11 @@ pub fn trace_hash() -> u64 {
 /// Virtual time since the start.
 pub fn elapsed() -> Duration {
     world().now.get().since(START)
+}
+
+/// Steps the wall clock of all machines forward. Records and files age, and no timer fires.
+pub fn advance_wall_clock(step: Duration) {
+    world().wall_ahead.update(|ahead| ahead + step);
 }
 
 /// Sets the hiccups of all machines from now on.

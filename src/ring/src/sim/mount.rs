@@ -11,6 +11,8 @@ use std::time::Duration;
 pub(super) struct Mount {
     /// The bytes that its files may take together.
     pub(super) capacity: Option<usize>,
+    /// The size that it reports, if it is a small one.
+    pub(super) total_bytes: Option<usize>,
     pub(super) stalled_until: Instant,
     pub(super) has_failed: bool,
 }
@@ -26,6 +28,12 @@ impl Machine {
         let fs = &mut world().disks.borrow_mut()[self.0];
         let capacity = free_bytes.map(|free| fs.used_bytes(mount) + free);
         fs.mounts.entry(mount.to_owned()).or_default().capacity = capacity;
+    }
+
+    /// Like [`Self::fill_mount`], but the mount also reports that it is so small.
+    pub fn shrink_mount(self, mount: &str, free_bytes: usize) {
+        self.fill_mount(mount, Some(free_bytes));
+        world().disks.borrow_mut()[self.0].mounts.entry(mount.to_owned()).and_modify(|it| it.total_bytes = it.capacity);
     }
 
     /// While a mount has failed, its machine's writes and syncs get EIO, and so do some reads.

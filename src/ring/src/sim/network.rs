@@ -28,6 +28,8 @@ pub(super) struct Network {
     ends: Vec<End>,
     listeners: Vec<Option<Backlog>>,
     pub(super) cut_until: BTreeMap<(Machine, Machine), Instant>,
+    /// By client and server.
+    refused_until: BTreeMap<(Machine, Machine), Instant>,
     pub(super) misdirected: BTreeMap<(Machine, Machine), (Machine, Instant)>,
 }
 
@@ -105,7 +107,19 @@ impl Network {
     }
 
     pub(super) fn reset_some(&mut self, machine: Machine) {
-        for end in self.open_ends(machine).into_iter().filter(|_| random(2) == 0).flat_map(|end| [end, end ^ 1]) {
+        self.open_ends(machine).into_iter().filter(|_| random(2) == 0).for_each(|end| self.reset(end));
+    }
+
+    pub(super) fn refuse(&mut self, client: Machine, server: Machine, until: Instant) {
+        self.refused_until.insert((client, server), until);
+        let mut ends = self.open_ends(client);
+        // The end that connected has the even number.
+        ends.retain(|end| end.is_multiple_of(2) && self.ends[end ^ 1].machine == server);
+        ends.into_iter().for_each(|end| self.reset(end));
+    }
+
+    fn reset(&mut self, end: usize) {
+        for end in [end, end ^ 1] {
             let at = world().now.get().plus(world().latency(PACKET_LATENCY));
             self.ends[end].incoming = VecDeque::from([(at, Packet::Reset)]);
             world().executor.borrow_mut().schedule(at, Event::Arrival(end));
@@ -120,6 +134,9 @@ impl Network {
 
     /// Queues a new connection at one of the port's listeners, as SO_REUSEPORT does. Returns the client's end.
     fn establish(&mut self, client: Machine, server: Machine, address: SocketAddr) -> Option<Socket> {
+        if self.refused_until.get(&(client, server)).is_some_and(|until| *until > world().now.get()) {
+            return None;
+        }
         let listeners = self.listeners.iter_mut().flatten();
         let mut listeners: Vec<_> = listeners.filter(|l| l.machine == server && l.port == address.port()).collect();
         let chosen = random(listeners.len() as u64) as usize;
