@@ -103,8 +103,7 @@ impl SegmentView {
         let mut index = match self.index.take() {
             Some(index) => index,
             None => {
-                let path = self.path_of(FileKind::OffsetIndex);
-                let file = runtime::blocking(move || open_even_if_deleted(&path, OpenMode::Read)).await?;
+                let Some(file) = self.open_index(FileKind::OffsetIndex).await? else { return Ok(0) };
                 IndexPage { file, page: None }
             }
         };
@@ -125,6 +124,18 @@ impl SegmentView {
         }
         // The walk from the beginning finds the batch.
         Ok(floor.filter(|_| is_true).map_or(0, |entry| entry.position))
+    }
+
+    /// `None` if the file is gone. It is then rebuilt.
+    pub(crate) async fn open_index(&self, kind: FileKind) -> io::Result<Option<File>> {
+        let path = self.path_of(kind);
+        match runtime::blocking(move || open_even_if_deleted(&path, OpenMode::Read)).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.suspects.add(self.base);
+                Ok(None)
+            }
+            opened => opened.map(Some),
+        }
     }
 
     /// Whether the entry points at a batch that is not after its offset.

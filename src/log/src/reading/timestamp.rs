@@ -6,12 +6,10 @@ use crate::format::files::FileKind;
 use crate::format::index::{OffsetEntry, TimeEntry, floor_in_file, last_in_file};
 use crate::reading::read::SegmentView;
 use crate::reading::walk::{BatchPlace, Walk};
-use crate::removal::deleted::open_even_if_deleted;
 use corelog_base::{Offset, TimestampMs};
 use corelog_record::BatchView;
 use corelog_record::scan::scan;
-use corelog_ring::file::{File, OpenMode};
-use corelog_ring::runtime;
+use corelog_ring::file::File;
 use std::io;
 use std::ops::ControlFlow;
 
@@ -143,9 +141,9 @@ impl TimeView {
         if let Some(max) = self.max {
             return Ok(max);
         }
-        let last = match self.time_entries_on_disk {
-            0 => None,
-            entries => last_in_file::<TimeEntry>(&self.time_index().await?, entries, self.view.base).await?,
+        let last = match self.time_index().await? {
+            Some(index) => last_in_file::<TimeEntry>(&index, self.time_entries_on_disk, self.view.base).await?,
+            None => None,
         };
         let none = TimeEntry { timestamp: TimestampMs::NONE, offset: self.view.base };
         let max = if self.is_true(last.unwrap_or(none)).await? {
@@ -189,9 +187,8 @@ impl TimeView {
         Ok(max)
     }
 
-    async fn time_index(&self) -> io::Result<File> {
-        let path = self.view.path_of(FileKind::TimeIndex);
-        runtime::blocking(move || open_even_if_deleted(&path, OpenMode::Read)).await
+    async fn time_index(&self) -> io::Result<Option<File>> {
+        if self.time_entries_on_disk == 0 { Ok(None) } else { self.view.open_index(FileKind::TimeIndex).await }
     }
 
     /// Where to begin looking for `timestamp`.
@@ -200,7 +197,7 @@ impl TimeView {
             Some(entry) => Some(entry),
             None if self.time_entries_on_disk == 0 => None,
             None => {
-                let index = self.time_index().await?;
+                let Some(index) = self.time_index().await? else { return Ok(0) };
                 let (entries, mut page) = (self.time_entries_on_disk, None);
                 floor_in_file::<TimeEntry>(&index, entries, timestamp, self.view.base, &mut page).await?
             }

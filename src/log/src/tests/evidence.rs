@@ -137,3 +137,20 @@ fn a_damaged_batch_is_kept_once() {
     let mut log = open(dir.path(), &LogConfig::default(), Recovery { recovery_point: Offset(30), ..UNCLEAN });
     assert_eq!((all(&mut log).len(), StrayLog::list(dir.path()).unwrap()[0].bytes), (29, batch_len() as u64));
 }
+
+#[test]
+fn lookups_go_on_when_the_indexes_of_a_segment_have_vanished() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    (0..5).for_each(|at| _ = append(&mut log, batch(1, 5000, at)));
+    log.roll(now());
+    append(&mut log, batch(1, 10, 0));
+    log.close().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
+        fs::remove_file(kind.path(log.dir(), Offset::ZERO)).unwrap();
+    }
+    assert_eq!(look(log.max_timestamp()).map(|found| found.offset), Some(Offset(4)));
+    assert_eq!(read(&mut log, 3, 1, 6, true).unwrap()[..8], 3i64.to_be_bytes());
+    assert!(log.has_suspects());
+}
