@@ -18,7 +18,7 @@ const LOG_ENDS_POLL: Duration = Duration::from_millis(20);
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: ElectLeadersRequest) -> Result<ElectLeadersResponse, Close> {
     let (node, asked) = (ctx.local_node(), request.clone());
-    let elected = if ctx.shard.is_controller() && request.election_type == UNCLEAN {
+    let elected = if ctx.shard.is_controller() {
         let shard = ctx.shard.clone();
         // A task of its own, because a handler is not always polled.
         runtime::spawn(async move { elect_best_logs(&shard, &asked).await }).await
@@ -32,7 +32,8 @@ async fn elect_best_logs(shard: &Shard, request: &ElectLeadersRequest) -> Result
     let deadline = shard.now().mono.plus(LOG_ENDS_WAIT_MAX);
     loop {
         let elected = shard.control.decide(|controller, image, at| {
-            if at.now.mono < deadline && controller.expects_log_ends(image, at.now) {
+            if request.election_type == UNCLEAN && at.now.mono < deadline && controller.expects_log_ends(image, at.now)
+            {
                 return Decision::unchanged(None);
             }
             let Decision { records, response } = controller.elect_leaders(image, request, at.now);
