@@ -4,6 +4,8 @@ from pathlib import Path
 
 from . import admin
 from .cluster_admin import wait_for
+from .paths import CORELOG
+from .process import run
 from .tiered import Standalone, records_of
 
 TOPIC_RESOURCE, BROKER_RESOURCE, SET = 2, 4, 0
@@ -52,3 +54,9 @@ def begin_move(node: Standalone, topic: str, log_dir: Path) -> int:
 def move(node: Standalone, topic: str, log_dir: Path) -> None:
     assert begin_move(node, topic, log_dir) == 0
     wait_for((log_dir / f"{topic}-0").exists, f"{topic} is in {log_dir}", 60)
+
+
+def replica(broker, *words: str, check: bool = True):
+    """Runs `corelog replica` for a broker whose metadata log is below its directory."""
+    (metadata,) = broker.directory.glob("*/__cluster_metadata-0")
+    return run([CORELOG, "replica", "--override", f"log.dirs={metadata.parent}", *words], check=check)

@@ -36,7 +36,7 @@ def get(broker, path, authorization=None, tls=None):
         connection.close()
 
 
-def metric(broker, name, **labels):
+def metric(broker, name, /, **labels):
     """The sum of the series that have these labels."""
     series = re.findall(rf"^{name}(\{{.*\}})? (\S+)$", get(broker, "/metrics")[1], re.MULTILINE)
     return sum(float(value) for has, value in series if all(f'{key}="{text}"' in has for key, text in labels.items()))

@@ -1,5 +1,6 @@
-"""Replicas of a compacted topic give the same table, also after one was away while tombstones and markers were removed."""
+"""Replicas of a compacted topic give the same table, also after one was away while tombstones and markers expired."""
 
+import os
 import time
 
 import pytest
@@ -8,17 +9,21 @@ from kafka.record.default_records import DefaultRecordBatch, DefaultRecordBatchB
 from harness.clients import kcat
 from harness.cluster import CORELOG, dotted, wait_for
 from harness.coordinators import OFFSETS, TRANSACTIONS, TransactionalProducer, ask_leader, errors, is_stable
+from harness.logs import replica
+from harness.observe import metric
 from harness.process import run
+from harness.tiered import health
 
 pytestmark = pytest.mark.corelog
 EAGER = {"cleanup_policy": "compact", "delete_retention_ms": 200, "segment_ms": 50, "min_cleanable_dirty_ratio": 0}
 TOPIC, BROKER = 2, 4
+PREFERRED_LEADER_NOT_AVAILABLE = 80
+PROPERTIES = {"offsets_topic_num_partitions": 1, "transaction_state_log_num_partitions": 1, "log_cleaner_backoff_ms": 50}
 
 
 @pytest.fixture(scope="module")
 def nodes(module_clusters):
-    properties = {"offsets_topic_num_partitions": 1, "transaction_state_log_num_partitions": 1, "replica_fetch_max_bytes": 4096}
-    return module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], log_cleaner_backoff_ms=50, **properties)
+    return module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], replica_fetch_max_bytes=4096, **PROPERTIES)
 
 
 @pytest.fixture
@@ -63,8 +68,38 @@ def compact_until(cluster, topic, condition, churn=None):
     wait_for(lambda: (churn(), condition())[1], f"{topic} is compacted", 60)
 
 
-def copies(broker, topic):
-    return sum("copying the leader's log again" in line and f"{topic}-0" in line for line in broker.read_log().splitlines())
+def compact_until_expired(cluster, topic, brokers, churn=None):
+    """Until these brokers have compacted the log after the delete horizons of all that is in it now."""
+
+    def cleaned(broker):
+        lines = [line.split() for file in broker.data.glob("cleaner-offset-checkpoint") for line in file.read_text().splitlines()]
+        return next((int(line[2]) for line in lines if line[0] == topic), 0)
+
+    def next_round():
+        end = cluster.high_watermark(topic)
+        compact_until(cluster, topic, lambda: all(cleaned(cluster[id]) > end for id in brokers), churn)
+
+    # A marker gets its horizon in the round after its records went.
+    next_round()
+    next_round()
+    horizon = time.time() + EAGER["delete_retention_ms"] / 1000
+    compact_until(cluster, topic, lambda: time.time() > horizon, churn)
+    next_round()
+
+
+def warnings(broker):
+    return [(it["partition"], it["kind"]) for it in health(broker).get("log_warnings", [])]
+
+
+def is_untouched(broker):
+    return not warnings(broker) and not list(broker.data.glob("*-stray")) and not metric(broker, "corelog_replica_rebuilds_total")
+
+
+def rebuild(cluster, id, topic):
+    replica(cluster[id], "--rebuild", f"{topic}-0")
+    is_done = lambda: health(cluster[id])["unhealthy_replicas"] == 0 and not list(cluster[id].data.glob("*-stray/*/corelog-stray.rebuild"))
+    wait_for(is_done, lambda: f"the rebuild ends: {health(cluster[id])}", 60)
+    assert not warnings(cluster[id])
 
 
 @pytest.mark.parametrize("leave", ["stop", "freeze"])
@@ -77,11 +112,16 @@ def test_a_deleted_key_stays_deleted_and_an_absent_broker_does_not_hold_up_compa
     write(cluster, topic, churn="x")
     # The batch keeps its offsets when it loses the tombstone.
     write(cluster, topic, gone=None, kept="new")
-    compact_until(cluster, topic, lambda: not values(cluster[1], topic, "gone") and not values(cluster[2], topic, "gone"))
-    cluster.start()
+    compact_until_expired(cluster, topic, (1, 2))
+    for id in (1, 2):
+        compact_until(cluster, topic, lambda: values(cluster[id], topic, "gone") == [None])
+        compact_until(cluster, topic, lambda: metric(cluster[id], "corelog_held_tombstone_bytes", broker=3) > 0)
+    cluster.start().wait_for_isr(topic)
+    assert is_untouched(cluster[3])
     assert table(cluster, topic, 3) == {"kept": "new", "churn": "x"}
     cluster[3].restart()
     assert [table(cluster, topic, leader) for leader in (2, 3)] == [{"kept": "new", "churn": "x"}] * 2
+    compact_until(cluster, topic, lambda: not any(values(cluster[id], topic, "gone") for id in (1, 2, 3)))
 
 
 def test_transactions_that_ended_while_a_replica_was_away_end_there_too(cluster):
@@ -96,7 +136,7 @@ def test_transactions_that_ended_while_a_replica_was_away_end_there_too(cluster)
     for topic, producer in producers.items():
         producer.end(commit=topic == "committed")
         wait_for(lambda: is_stable(cluster, topic, 0), "the marker is written")
-        compact_until(cluster, topic, lambda: not any(batch.is_transactional for batch, _ in stored(cluster[1], topic)))
+        compact_until_expired(cluster, topic, [1])
     cluster.start()
     for topic in producers:
         assert table(cluster, topic, 3) == {"churn": "x"} and is_stable(cluster, topic, 0)
@@ -116,9 +156,6 @@ def test_a_deleted_group_and_an_aborted_offset_do_not_come_back_with_a_coordinat
         topics = [{"Name": "consumed", "PartitionIndexes": [0]}]
         return ask_leader(cluster, OFFSETS, 9, 7, GroupId=group, Topics=topics, RequireStable=True)["Topics"][0]["Partitions"][0]["CommittedOffset"]
 
-    def is_forgotten():
-        return not any(batch.is_transactional or b"dropped" in record.key for batch, record in stored(cluster[1], OFFSETS))
-
     cluster.create_topic("consumed", [[1, 2, 3]])
     for key_type, topic in enumerate((OFFSETS, TRANSACTIONS)):
         cluster.ask(10, 3, Key="any", KeyType=key_type)
@@ -131,7 +168,7 @@ def test_a_deleted_group_and_an_aborted_offset_do_not_come_back_with_a_coordinat
     cluster[3].stop()
     producer.end(commit=False)
     ask_leader(cluster, OFFSETS, 42, 2, GroupsNames=["dropped"])
-    compact_until(cluster, OFFSETS, is_forgotten, lambda: commit("busy"))
+    compact_until_expired(cluster, OFFSETS, [1], lambda: commit("busy"))
     cluster.start().move_leader(OFFSETS, 3)
     assert [committed(group) for group in ("dropped", "consumed", "busy")] == [-1, -1, 50]
 
@@ -148,7 +185,7 @@ def test_a_replica_keeps_its_log_after_a_short_absence_and_where_nothing_was_com
     cluster.start()
     write(cluster, "idle", gone=None)
     assert [table(cluster, topic, 3) for topic in ("short", "idle")] == [{"kept": "old", "churn": "x"}, {"kept": "old"}]
-    assert copies(cluster[3], "short") == copies(cluster[3], "idle") == 0
+    assert is_untouched(cluster[3])
 
 
 def test_a_leader_keeps_tombstones_for_a_replica_that_copies_slowly(cluster):
@@ -159,24 +196,71 @@ def test_a_leader_keeps_tombstones_for_a_replica_that_copies_slowly(cluster):
     compact_until(cluster, "slow", lambda: len(values(cluster[1], "slow", "churn")) < 10)
     configure(cluster, BROKER, "", leader_replication_throttled_rate=3000)
     cluster.reassign("slow", [1, 2, 3], wait=False)
-    # The first copy takes longer than delete.retention.ms. The second relies on the leader.
-    wait_for(lambda: copies(cluster[3], "slow") and values(cluster[3], "slow", "gone"), "the second copy has begun", 60)
+    wait_for(lambda: cluster[3].data.joinpath("slow-0").exists() and values(cluster[3], "slow", "gone"), "the copy has begun", 60)
     write(cluster, "slow", gone=None)
-    compact_until(cluster, "slow", lambda: not values(cluster[2], "slow", "gone"))
-    write(cluster, "slow", round="first")
-    write(cluster, "slow", round="second")
-    compact_until(cluster, "slow", lambda: values(cluster[1], "slow", "round") == [b"second"])
+    compact_until_expired(cluster, "slow", [1])
     # The cleaner may be replacing the files.
     wait_for(lambda: values(cluster[1], "slow", "gone") == [None], "the leader has kept the tombstone", 10)
     assert cluster.partitions("slow")[0].isr == {1, 2}
     configure(cluster, BROKER, "", leader_replication_throttled_rate=1 << 30)
     cluster.wait_for_isr("slow", [1, 2, 3])
     compact_until(cluster, "slow", lambda: not values(cluster[1], "slow", "gone"))
-    assert set(table(cluster, "slow", 3)) == {"churn", "round", *(f"key{n}" for n in range(100))}
-    assert copies(cluster[3], "slow") == 1
+    assert set(table(cluster, "slow", 3)) == {"churn", *(f"key{n}" for n in range(100))}
+    assert is_untouched(cluster[3])
 
 
-def test_after_an_unclean_election_a_replica_gets_back_the_values_that_it_had_compacted_away(cluster):
+def test_damage_in_a_compacted_range_is_filled_and_brings_no_deleted_key_back(cluster):
+    cluster.create_topic("damaged", [[1, 2, 3]], **EAGER)
+    for key in ("gone", "churn", "first", "churn", "second"):
+        write(cluster, "damaged", **{key: "secret" if key == "gone" else "x"})
+    compact_until_expired(cluster, "damaged", (1, 2, 3))
+    cluster[3].stop()
+    os.truncate(min(cluster[3].partition_dir("damaged").glob("*.log")), 100)
+    write(cluster, "damaged", gone=None)
+    compact_until_expired(cluster, "damaged", (1, 2))
+    cluster.start()
+    wait_for(lambda: health(cluster[3])["status"] == "ok" and is_untouched(cluster[3]), lambda: f"the repair: {health(cluster[3])}", 60)
+    assert table(cluster, "damaged", 3) == {"churn": "x", "first": "x", "second": "x"}
+
+
+@pytest.mark.parametrize("decision", ["rebuild", "accept"])
+def test_a_replica_that_was_away_beyond_the_hold_keeps_its_log_and_leads_last(make_cluster, decision):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_tombstone_hold_max_ms=0, **PROPERTIES).start()
+    cluster.ask(10, 3, Key="any", KeyType=1)
+    cluster.wait_for_isr(TRANSACTIONS)
+    cluster.create_topic("t", [[1, 2]], **EAGER)
+    write(cluster, "t", gone="old", kept="old")
+    write(cluster, "t", producer := TransactionalProducer(cluster, "t"), void="aborted")
+    cluster[1].stop()
+    producer.end(commit=False)
+    write(cluster, "t", gone=None)
+    wait_for(lambda: is_stable(cluster, "t", 0), "the marker is written")
+    compact_until_expired(cluster, "t", [2])
+    write(cluster, "t", producer, later="committed")
+    producer.end(commit=True)
+    cluster.start().wait_for_isr("t")
+    cluster[1].restart()
+    cluster.wait_for_isr("t")
+    assert (health(cluster[1])["status"], warnings(cluster[1])) == ("degraded", [("t-0", "may_differ")])
+    assert cluster.elect("t") == PREFERRED_LEADER_NOT_AVAILABLE
+
+    cluster[2].stop()
+    cluster.wait_for_leader("t", 1)
+    assert "no other replica leads" in replica(cluster[1], "--rebuild", "t-0", check=False).err
+    cluster.start().wait_for_leader("t", 2)
+    expected = {"kept": "old", "churn": "x", "later": "committed"}
+    if decision == "rebuild":
+        cluster.wait_for_leader("t", 2, via=cluster[1])
+        rebuild(cluster, 1, "t")
+        wait_for(lambda: health(cluster[1])["status"] == "ok", lambda: f"no stray log is left: {health(cluster[1])}", 60)
+    else:
+        replica(cluster[1], "--accept", "t-0")
+        expected["gone"] = "old"
+    wait_for(lambda: cluster.elect("t") == 0, "the replica leads again", 30)
+    assert table(cluster, "t", 1) == expected
+
+
+def test_after_an_unclean_election_a_rebuild_brings_back_the_values_that_a_replica_had_compacted_away(cluster):
     cluster.create_topic("unclean", [[2, 3]], **EAGER)
     write(cluster, "unclean", key="old")
     write(cluster, "unclean", other="old")
@@ -187,5 +271,7 @@ def test_after_an_unclean_election_a_replica_gets_back_the_values_that_it_had_co
     cluster[3].start()
     cluster.elect("unclean", unclean=True)
     cluster.wait_for_leader("unclean", 3)
-    cluster.start()
+    cluster.start().wait_for_isr("unclean")
+    assert warnings(cluster[2]) == [("unclean-0", "may_differ")] and values(cluster[2], "unclean", "other") == [b"old"]
+    rebuild(cluster, 2, "unclean")
     assert [table(cluster, "unclean", leader) for leader in (3, 2)] == [{"key": "old", "other": "old"}] * 2

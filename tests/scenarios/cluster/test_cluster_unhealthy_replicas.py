@@ -11,6 +11,7 @@ import pytest
 from kafka.record.memory_records import MemoryRecords
 
 from harness.cluster import CORELOG, JAVA, wait_for
+from harness.logs import replica
 from harness.loopfs import FaultyFs, LoopFs
 from harness.observe import get, metric
 from harness.paths import SCRATCH
@@ -281,23 +282,44 @@ def test_a_broker_answers_only_the_repairs_that_are_meant_for_it(cluster):
         fetch("corelog-repair-3")
 
 
-def test_no_replica_is_rebuilt_while_stray_logs_take_over_a_quarter_of_the_disk(cluster):
-    segments = {topic: with_segments(cluster, topic) for topic in ("malformed-id", "middle-log-file")}
+@pytest.mark.loop_mount
+def test_a_log_that_does_not_fit_twice_is_rebuilt_only_when_an_operator_discards_it(disk, make_cluster):
+    cluster = start_with_disk(make_cluster(CORELOG, CORELOG, controllers=[CORELOG]), disk)
+    segments = with_segments(cluster, "large", replicas=[1, 2])
+    (disk.path / "filler").write_bytes(bytes(disk.free_bytes() - 2_500_000))
     cluster[1].stop()
-    for topic, files in segments.items():
-        DAMAGE[topic](files)
-    large = cluster[1].data / f"old-0.{'a' * 32}-stray" / f"{0:020}.log"
-    large.parent.mkdir()
-    large.touch()
-    os.truncate(large, shutil.disk_usage(large).total // 3)
+    DAMAGE["malformed-id"](segments)
     cluster[1].start()
-    # The repair is planned together with the rebuild, and takes longer.
-    wait_for_repair(cluster, "middle-log-file")
-    assert [it["fault"] for it in health(cluster[1])["replica_faults"]] == ["unopened"]
-    assert metric(cluster[1], "corelog_replica_rebuilds_total") == 0
-    shutil.rmtree(large.parent)
-    wait_for_repair(cluster, "malformed-id")
-    assert metric(cluster[1], "corelog_replica_rebuilds_total") == 1
+    (warning,) = wait_for(lambda: health(cluster[1]).get("log_warnings"), "the warning", 30)
+    assert (warning["partition"], warning["kind"]) == ("large-0", "repair")
+    assert "no room" in replica(cluster[1], "--rebuild", "large-0", check=False).err
+    assert all(segment.exists() for segment in segments) and not health(cluster[1])["full_log_dirs"]
+    replica(cluster[1], "--rebuild", "large-0", "--discard")
+    wait_for_repair(cluster, "large")
+    wait_for(lambda: health(cluster[1])["status"] == "ok", lambda: f"no fault is left: {health(cluster[1])}", 30)
+
+
+@pytest.mark.parametrize("ending", ["return", "operator", "timeout"])
+def test_readers_wait_for_offsets_that_only_an_absent_replica_has(make_cluster, ending):
+    wait_ms = 0 if ending == "timeout" else 600_000
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_repair_reader_wait_ms=wait_ms).start()
+    segments = with_segments(cluster, "t", replicas=[1, 2])
+    cluster[2].stop()
+    cluster[1].stop()
+    segments[1].unlink()
+    cluster[1].start()
+    faults = lambda: [it["fault"] for it in health(cluster[1])["replica_faults"]]
+    wait_for(lambda: faults() == ["awaiting_replica"], "the repair waits", 30)
+    if ending != "timeout":
+        partitions = [{"Partition": 0, "FetchOffset": 2, "PartitionMaxBytes": 1 << 20, "CurrentLeaderEpoch": -1}]
+        response = cluster.ask(1, 11, cluster[1], ReplicaId=-1, MaxBytes=1 << 20, SessionEpoch=-1, Topics=[{"Topic": "t", "Partitions": partitions}])
+        assert response["Responses"][0]["Partitions"][0]["ErrorCode"] == KAFKA_STORAGE_ERROR
+        cluster[2].start() if ending == "return" else replica(cluster[1], "--accept", "t-0")
+        wait_for(lambda: not faults(), "the repair ends", 30)
+    if ending == "operator":
+        cluster[1].restart()
+    assert read(cluster, "t") == (RECORDS if ending == "return" else RECORDS[:2] + RECORDS[4:])
+    assert faults() == (["awaiting_replica"] if ending == "timeout" else [])
 
 
 def test_a_missing_segment_is_remembered_over_a_restart_before_the_rebuild(cluster):

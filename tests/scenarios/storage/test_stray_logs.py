@@ -50,6 +50,17 @@ def test_the_records_after_damage_are_reported_restored_and_dropped(damaged):
     assert list(read(damaged, "t").values()) == VALUES[:3] + VALUES[4:]
 
 
+def test_a_restore_leaves_out_deleted_records_unless_it_is_asked_for_them(damaged):
+    broker = damaged.broker
+    assert damaged.produce("t", [b"new"] * 5) == 0
+    delete_records(damaged, "t", 7)
+    wait_for(lambda: "t 0 7" in (broker.data / "log-start-offset-checkpoint").read_text(), "the checkpoint", 30)
+    for topic, flags, first in [("rest", [], 7), ("all", ["--include-deleted"], 4)]:
+        damaged.create_topic(topic, [[1]])
+        stray_logs(broker, "--restore", *broker.data.glob("*-stray"), "--topic", topic, "--bootstrap-server", broker.address, *flags)
+        assert list(read(damaged, topic).values()) == VALUES[first:]
+
+
 @pytest.mark.parametrize("reason", ["log_start", "replica_deleted"])
 def test_a_stray_log_goes_when_a_user_deletes_its_records(damaged, reason):
     if reason == "log_start":
@@ -113,7 +124,7 @@ def test_acknowledged_records_that_an_unclean_election_drops_stay_in_a_stray_log
         cluster.reassign("t", [2])
     else:
         cluster[1].start()
-    (marker,) = wait_for(lambda: list(cluster[1].data.glob(f"t-0.*-stray/corelog-stray.{cause}")), "the stray log", 30)
+    (marker,) = wait_for(lambda: list(cluster[1].data.glob(f"t-0.*-stray/t-0/corelog-stray.{cause}")), "the stray log", 30)
     assert any(b"only on the first" in segment.read_bytes() for segment in marker.parent.glob("*.log"))
 
 

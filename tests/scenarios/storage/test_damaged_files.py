@@ -1,0 +1,139 @@
+"""A single node with missing or damaged files keeps what it can, goes on with its other work, and says what is wrong."""
+
+import os
+import shutil
+
+import pytest
+
+from harness.clients import kcat
+from harness.cluster import wait_for
+from harness.coordinators import TRANSACTIONS, TransactionalProducer, is_stable
+from harness.logs import begin_move, configure, delete_records, flip_bit, read, replica
+from harness.loopfs import LoopFs
+from harness.observe import ADMIN, metric
+from harness.paths import SCRATCH
+from harness.process import run
+from harness.tiered import Standalone, health
+
+pytestmark = pytest.mark.corelog
+#: each takes a segment
+VALUES = [b"%d " % n + bytes(600_000) for n in range(4)]
+RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
+
+
+@pytest.fixture
+def disk(request):
+    disk = LoopFs(SCRATCH / f"damaged-{os.getpid()}", *request.param)
+    yield disk
+    disk.remove()
+
+
+def with_segments(node, topic):
+    node.create_topic(topic, [[1]], segment_bytes=1 << 20, file_delete_delay_ms=0)
+    assert not any(node.produce(topic, [value]) for value in VALUES)
+    return sorted(node.broker.data.glob(f"{topic}-0/*.log"))
+
+
+def offsets(broker, topic):
+    """Those that a read_committed consumer gets."""
+    return list(map(int, run(kcat(broker, "-C", "-t", topic, "-e", "-f", "%o ")).out.split()))
+
+
+def warnings(broker):
+    return [(it["partition"], it["kind"]) for it in health(broker).get("log_warnings", [])]
+
+
+def test_a_vanished_segment_stops_the_compaction_of_its_own_log_until_the_next_start(make_broker):
+    node = Standalone(broker := make_broker(log_cleaner_backoff_ms=50, **ADMIN).start())
+    broken, other = with_segments(node, "broken"), with_segments(node, "other")
+    broken[1].unlink()
+    configure(node, "broken", "cleanup.policy", "compact")
+    wait_for(lambda: warnings(broker) == [("broken-0", "compaction")], "the warning", 30)
+    assert health(broker)["status"] == "degraded" and metric(broker, "corelog_log_warnings", kind="compaction") == 1
+    configure(node, "other", "cleanup.policy", "compact")
+    # Compaction drops records without a key.
+    wait_for(lambda: offsets(broker, "other") == [3], "the other log is compacted", 30)
+    broker.restart()
+    wait_for(lambda: offsets(broker, "broken") == [3], "the damaged log is compacted", 30)
+    assert warnings(broker) == [("broken-0", "records_lost")] and other[3].exists()
+
+
+def test_a_lost_end_is_reported_until_an_operator_accepts_it(make_broker):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    last = with_segments(node, "t")[-1]
+    broker.stop()
+    for file in last.parent.glob(f"{last.stem}.*"):
+        file.unlink()
+    assert warnings(broker.start()) == [("t-0", "records_lost")]
+    replica(broker, "--accept", "t-0")
+    assert health(broker)["status"] == "ok"
+    for name, message in [("t-0", "no warning or fault"), ("t-1", "no replica"), ("t", "such as orders-0")]:
+        assert message in replica(broker, "--accept", name, check=False).err
+
+
+@pytest.mark.loop_mount
+@pytest.mark.parametrize("disk", [("ext4", 32)], indirect=True)
+@pytest.mark.parametrize("stop", ["kill", "stop"])
+def test_recovery_needs_no_room_for_a_copy_of_the_damaged_segment(disk, make_broker, stop):
+    node = Standalone(broker := make_broker(log_dirs=disk.path / "data").start())
+    node.create_topic("t", [[1]])
+    values = [b"value %d;" % n + bytes(200_000) for n in range(disk.free_bytes() * 8 // 10 // 200_000)]
+    assert not any(node.produce("t", [value]) for value in values)
+    getattr(broker, stop)()
+    (segment,) = disk.path.glob("data/t-0/*.log")
+    flip_bit(segment, segment.read_bytes().index(values[len(values) // 2]) + 100)
+    segment.with_suffix(".index").unlink(missing_ok=True)
+    broker.start()
+    assert node.produce("t", [b"new"]) == 0
+    stored = b"".join(file.read_bytes() for file in disk.path.glob("data/t-0*/**/*.log"))
+    assert stored.count(b"value ") == len(values)
+    assert len(read(node, "t")) == (len(values) if stop == "stop" else len(values) // 2 + 1)
+
+
+@pytest.mark.loop_mount
+@pytest.mark.parametrize("disk", [("xfs", 320)], indirect=True)
+def test_a_rebuilt_transaction_index_survives_a_power_cut(disk, make_broker):
+    node = Standalone(broker := make_broker(log_dirs=disk.path / "data", transaction_state_log_num_partitions=1).start())
+    node.create_topic("t", [[1]], segment_bytes=1 << 20)
+    node.ask(10, 3, Key="any", KeyType=1)
+    node.wait_for_leader(TRANSACTIONS)
+    producer = TransactionalProducer(node, "t")
+    producer.send(0, "aborted")
+    producer.end(commit=False)
+    wait_for(lambda: is_stable(node, "t", 0), "the marker is written")
+    assert not any(node.produce("t", [value]) for value in VALUES)
+    broker.stop()
+    for index in disk.path.glob("data/t-0/*.index"):
+        index.unlink()
+    broker.start()
+    # This commits the file system's journal, with the names of the new indexes.
+    node.create_topic("later", [[1]])
+    disk.cut_power()
+    broker.kill()
+    disk.unmount()
+    disk.mount()
+    assert offsets(broker.start(), "t") == [2, 3, 4, 5]
+
+
+def test_a_move_by_hand_leaves_no_offsets_for_the_next_topic_of_that_name(make_broker, tmp_path):
+    node = Standalone(broker := make_broker(log_dirs=f"{tmp_path}/a,{tmp_path}/b").start())
+    with_segments(node, "t")
+    delete_records(node, "t", 2)
+    broker.stop()
+    (log,) = tmp_path.glob("[ab]/t-0")
+    shutil.move(log, tmp_path / ("b" if log.parent.name == "a" else "a"))
+    broker.start()
+    assert not [file for file in log.parent.glob("*-checkpoint") if "\nt 0 " in file.read_text()]
+
+
+def test_the_paused_move_of_a_deleted_topic_leaves_no_records(make_broker, tmp_path):
+    node = Standalone(broker := make_broker(log_dirs=f"{tmp_path}/a,{tmp_path}/b", log_segment_delete_delay_ms=0).start())
+    with_segments(node, "t")
+    (log,) = tmp_path.glob("[ab]/t-0")
+    configure(node, None, RATE, 5000)
+    assert begin_move(node, "t", tmp_path / ("b" if log.parent.name == "a" else "a")) == 0
+    wait_for(lambda: any(file.stat().st_size for file in tmp_path.glob("[ab]/*-future/*.log")), "the copy begins", 30)
+    configure(node, None, RATE, 0)
+    broker.restart()
+    node.ask(20, 5, TopicNames=["t"], TimeoutMs=30000)
+    wait_for(lambda: not list(tmp_path.glob("[ab]/t-0*")), lambda: f"nothing is left: {list(tmp_path.glob('[ab]/t-0*'))}", 60)
