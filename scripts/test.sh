@@ -170,7 +170,12 @@ rust_tests() {
 }
 # bench NAME ARGS...: a short campaign (bench/README.md), beside which nothing may run.
 # The bench is the debug build: what counts is that it is the same as when recorded.
-bench() { start "$1" "$target/debug/bench" "${@:2}" --binary "$target/release/corelog" --dir "$tools"; collect "$1"; }
+bench() {
+  say "$1"
+  (timed "$1" "$target/debug/bench" "${@:2}" --binary "$target/release/corelog" --dir "$tools") >"$logs/${1// /-}.log" 2>&1 ||
+    { report_failure "$1"; return; }
+  count "$1" 1 0
+}
 lint_tools() { { cargo fmt --version && cargo clippy --version; } || rustup component add rustfmt clippy; }
 # start_lint CLIPPY-ARGS...
 start_lint() {
