@@ -26,6 +26,8 @@ pub struct Compaction {
     pub finished_before: Offset,
     /// No tombstone or transaction marker from here on has expired.
     pub tombstones_removed_before: Offset,
+    /// Earlier gaps may have come from another replica. The log does not know where in such a gap a leader epoch began.
+    pub copied_before: Offset,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +35,7 @@ pub struct GapHistory {
     /// As in [`Compaction::started_before`], also for batches that came from another replica.
     pub compacted_before: Offset,
     pub tombstones_removed_before: Offset,
+    pub copied_before: Offset,
     /// The log is a copy of one that was compacted up to here, so it needs no earlier tombstone.
     pub source_compacted_before: Offset,
     /// The log may have keys that were deleted, or lack values. Only an operator resets this.
@@ -48,6 +51,8 @@ pub struct Fetch {
     pub is_log_empty: bool,
     /// The response lacks offsets.
     pub has_gap: bool,
+    /// The log ends with uncommitted records, and the response begins with a gap and another leader epoch.
+    pub is_end_unconfirmed: bool,
     pub leader: Compaction,
 }
 
@@ -66,6 +71,7 @@ pub struct Fill {
 static NO_GAPS: GapHistory = GapHistory {
     compacted_before: Offset::ZERO,
     tombstones_removed_before: Offset::ZERO,
+    copied_before: Offset::ZERO,
     source_compacted_before: Offset::ZERO,
     may_differ: false,
     lost: Vec::new(),
@@ -78,6 +84,7 @@ impl GapHistory {
             started_before: self.compacted_before,
             finished_before: cleaned.unwrap_or_default().max(self.tombstones_removed_before),
             tombstones_removed_before: self.tombstones_removed_before,
+            copied_before: self.copied_before,
         }
     }
 
@@ -102,8 +109,10 @@ impl GapHistory {
         } else if fetch.is_log_empty || misses {
             self.source_compacted_before = finished;
         }
-        self.may_differ |= misses;
+        // Such a leader cannot tell whether this log has diverged.
+        self.may_differ |= misses || (fetch.is_end_unconfirmed && fetch.leader.copied_before > fetch.log_end);
         if fetch.has_gap {
+            self.copied_before = self.copied_before.max(ahead(fetch.leader.started_before));
             self.note_compaction(ahead(fetch.leader.started_before), ahead(fetch.leader.tombstones_removed_before));
         }
     }
@@ -136,14 +145,14 @@ impl GapHistory {
         self.lost.iter().any(|lost| lost.start <= offsets.start && offsets.end <= lost.end)
     }
 
-    /// A malformed file counts as none. Blocking.
+    /// A malformed file may have had `may_differ` set. Blocking.
     pub fn read(dir: &Path) -> io::Result<Self> {
         let path = dir.join(GAPS_FILE);
         match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             bytes => Ok(Self::decode(&String::from_utf8_lossy(&bytes?)).unwrap_or_else(|| {
-                tracing::warn!(file = %path.display(), "ignoring a malformed file");
-                Self::default()
+                tracing::warn!(file = %path.display(), "the file is malformed");
+                Self { may_differ: true, ..Self::default() }
             })),
         }
     }
@@ -162,8 +171,16 @@ impl GapHistory {
     }
 
     pub(crate) fn encode(&self) -> String {
-        let Self { compacted_before, tombstones_removed_before, source_compacted_before, may_differ, lost } = self;
-        let offsets = format!("{compacted_before} {tombstones_removed_before} {source_compacted_before}");
+        let Self {
+            compacted_before,
+            tombstones_removed_before,
+            copied_before,
+            source_compacted_before,
+            may_differ,
+            lost,
+        } = self;
+        let offsets =
+            format!("{compacted_before} {tombstones_removed_before} {copied_before} {source_compacted_before}");
         let lost = String::from_iter(lost.iter().map(|range| format!("{} {}\n", range.start, range.end)));
         let body = format!("0\n{offsets} {}\n{lost}", u8::from(*may_differ));
         format!("{:08x}\n{body}", crc32c::crc32c(body.as_bytes()))
@@ -173,10 +190,11 @@ impl GapHistory {
         let (_, body) =
             text.split_once('\n').filter(|(crc, body)| *crc == format!("{:08x}", crc32c::crc32c(body.as_bytes())))?;
         let numbers: Vec<i64> = body.split_whitespace().map(|word| word.parse().ok()).collect::<Option<_>>()?;
-        let [0, compacted, removed, source, may_differ, ref lost @ ..] = numbers[..] else { return None };
+        let [0, compacted, removed, copied, source, may_differ, ref lost @ ..] = numbers[..] else { return None };
         Some(Self {
             compacted_before: Offset(compacted),
             tombstones_removed_before: Offset(removed),
+            copied_before: Offset(copied),
             source_compacted_before: Offset(source),
             may_differ: may_differ != 0,
             lost: lost.chunks_exact(2).map(|pair| Offset(pair[0])..Offset(pair[1])).collect(),

@@ -11,7 +11,7 @@ import pytest
 from kafka.record.memory_records import MemoryRecords
 
 from harness.cluster import CORELOG, JAVA, wait_for
-from harness.logs import replica
+from harness.logs import configure, replica
 from harness.loopfs import FaultyFs, LoopFs
 from harness.observe import get, metric
 from harness.paths import SCRATCH
@@ -320,6 +320,27 @@ def test_readers_wait_for_offsets_that_only_an_absent_replica_has(make_cluster, 
         cluster[1].restart()
     assert read(cluster, "t") == (RECORDS if ending == "return" else RECORDS[:2] + RECORDS[4:])
     assert faults() == (["awaiting_replica"] if ending == "timeout" else [])
+
+
+def test_the_wait_of_readers_also_ends_for_a_segment_that_vanished_under_the_leader(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_repair_reader_wait_ms=0).start()
+    segments = with_segments(cluster, "t", replicas=[1, 2])
+    cluster[2].stop()
+    # This closes the files.
+    cluster[1].restart()
+    segments[1].unlink()
+    assert read(cluster, "t") == RECORDS[:2] + RECORDS[4:]
+    wait_for_repair(cluster.start(), "t")
+
+
+def test_a_missing_segment_that_compaction_has_not_reached_is_repaired(cluster):
+    segments = with_segments(cluster, "uncompacted", min_cleanable_dirty_ratio=1)
+    configure(cluster, "uncompacted", "cleanup.policy", "compact")
+    cluster[1].stop()
+    DAMAGE["middle-segment"](segments)
+    cluster.start().move_leader("uncompacted", 1)
+    assert read(cluster, "uncompacted") == RECORDS
+    wait_for_repair(cluster, "uncompacted")
 
 
 def test_a_missing_segment_is_remembered_over_a_restart_before_the_rebuild(cluster):

@@ -3,6 +3,7 @@
 
 use crate::LogConfig;
 use crate::removal::replace::ClosedSegment;
+use crate::removal::retention::CLOCK_SKEW_MS;
 use corelog_base::{Offset, TimestampMs};
 use std::io;
 
@@ -46,6 +47,8 @@ pub struct Cleanable {
     pub overdue: bool,
     /// When time alone may make it due, or more of it cleanable.
     pub look_again: Option<TimestampMs>,
+    /// A record with this timestamp in the future keeps `min.compaction.lag.ms` from ending.
+    pub future_timestamp: Option<TimestampMs>,
 }
 
 impl Cleanable {
@@ -79,13 +82,14 @@ pub fn cleanable(
     let first_dirty = log.cleaned.filter(|at| (log.start..=log.end).contains(at)).unwrap_or(log.start);
     let dirty = between(&log.closed, first_dirty, log.active_base);
     let mut limit = log.last_stable.min(log.active_base);
-    let mut look_again = None;
+    let (mut look_again, mut future_timestamp) = (None, None);
     if config.min_compaction_lag_ms > 0 {
         for segment in dirty {
             let largest = times.largest(segment)?;
             if largest.0 > now.0.saturating_sub(config.min_compaction_lag_ms) {
                 limit = limit.min(segment.base);
                 look_again = Some(TimestampMs(largest.0.saturating_add(config.min_compaction_lag_ms)));
+                future_timestamp = Some(largest).filter(|it| it.0.saturating_sub(now.0) > CLOCK_SKEW_MS);
                 break;
             }
         }
@@ -106,6 +110,7 @@ pub fn cleanable(
         ratio: if total == 0 { 0.0 } else { dirty_bytes as f64 / total as f64 },
         overdue: false,
         look_again,
+        future_timestamp,
     };
     if let Some(due) = due_by_lag(dirty, config, times)? {
         found.overdue = due < now;
@@ -197,6 +202,8 @@ mod tests {
         assert_eq!(found(&log(4, None), &lag, 1750), (0, 20, 200, 1.0, false, Some(1799)));
         assert_eq!(found(&log(4, None), &lag, 5000), (0, 40, 400, 1.0, false, None));
         assert_eq!(found(&log(4, None), &lag, 1599), (0, 10, 100, 1.0, false, Some(1699)));
+        let future = |now| cleanable(&log(4, None), &lag, &Times, TimestampMs(now)).unwrap().future_timestamp;
+        assert_eq!([future(0), future(-CLOCK_SKEW_MS)], [None, Some(TimestampMs(1099))]);
     }
 
     #[test]

@@ -73,10 +73,17 @@ impl Expected {
         // A tiered log starts before its first segment.
         let knows_start = || config.tiered.is_none() && (was_clean || has_lost_first || !may_start_later());
         // Kafka leaves a log out of the checkpoint if it starts with its first segment, so the epochs have to confirm a zero.
-        let begins_with_epoch =
-            || first_epoch_start(path).is_some_and(|start| start == Offset::ZERO || (start < first && !config.delete));
+        let began_earlier = || match first_epoch_start(path) {
+            Some(start) => start == Offset::ZERO || (start < first && !config.delete),
+            // What took the segment may have taken the epochs too.
+            None if is_empty => false,
+            None => {
+                !config.delete
+                    || (known.end_reached() > Offset::ZERO && !fs::exists(&path.join(LEADER_EPOCH_CHECKPOINT)))
+            }
+        };
         let lacks_start =
-            first > known.log_start && knows_start() && (known.log_start > Offset::ZERO || begins_with_epoch());
+            first > known.log_start && knows_start() && (known.log_start > Offset::ZERO || began_earlier());
         Self {
             end: if was_clean { known.end_reached() } else { Offset::ZERO },
             missing_segment: lacks_start.then_some(known.log_start).or(orphan),

@@ -135,6 +135,11 @@ impl SegmentRepair {
         }
     }
 
+    /// Whether reads of the segment fail because its file is gone.
+    pub fn has_vanished(&mut self) -> io::Result<bool> {
+        Ok(self.segment.written.size > 0 && self.file()?.is_none())
+    }
+
     fn len(&self) -> io::Result<u64> {
         Ok(self.file()?.map_or(Ok(0), |file| file.len())?.min(self.segment.written.size.into()))
     }

@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Producers' clocks may differ by so much without a word: `message.timestamp.after.max.ms` by default.
-const CLOCK_SKEW_MS: i64 = 3_600_000;
+pub(crate) const CLOCK_SKEW_MS: i64 = 3_600_000;
 
 /// Why segments go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

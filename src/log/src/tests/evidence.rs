@@ -3,7 +3,7 @@
 use super::many::{dirs, wanted};
 use super::removal::{batch_len, filled, flip, intact_in};
 use crate::format::checkpoint::LOG_STARTS;
-use crate::format::files::FileKind;
+use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use crate::recovery::loss::Loss;
 use crate::removal::replace::SEGMENT_FILES;
 use crate::removal::stray::StrayLog;
@@ -80,13 +80,19 @@ fn restarted(dir: &Path, wanted: &Wanted, is_clean: bool, damage: impl FnOnce())
 }
 
 #[test]
-fn the_missing_first_segment_of_a_compacted_log_is_damage_also_after_a_crash() {
-    let (dir, config) =
-        (tempfile::tempdir().unwrap(), LogConfig { compact: true, delete: false, ..LogConfig::default() });
-    let (log, loss) = restarted(dir.path(), &Wanted { config: config.into(), ..wanted(0) }, false, || {
-        SEGMENT_FILES.iter().for_each(|kind| _ = fs::remove_file(kind.path(&dir.path().join("t-0"), Offset::ZERO)));
-    });
-    assert_eq!((log.start_offset(), loss), (Offset::ZERO, Some(Loss::Segment(Offset::ZERO))));
+fn a_missing_first_segment_is_damage_also_after_a_crash_and_without_the_leader_epochs() {
+    for (compact, has_epochs) in [(true, true), (true, false), (false, false)] {
+        let (dir, config) =
+            (tempfile::tempdir().unwrap(), LogConfig { compact, delete: !compact, ..LogConfig::default() });
+        let (log, loss) = restarted(dir.path(), &Wanted { config: config.into(), ..wanted(0) }, false, || {
+            let path = dir.path().join("t-0");
+            SEGMENT_FILES.iter().for_each(|kind| _ = fs::remove_file(kind.path(&path, Offset::ZERO)));
+            if !has_epochs {
+                fs::remove_file(path.join(LEADER_EPOCH_CHECKPOINT)).unwrap();
+            }
+        });
+        assert_eq!((log.start_offset(), loss), (Offset::ZERO, Some(Loss::Segment(Offset::ZERO))));
+    }
 }
 
 #[test]

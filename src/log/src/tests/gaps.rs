@@ -10,6 +10,7 @@ fn compaction(finished: i64, removed: i64) -> Compaction {
         started_before: Offset(finished),
         finished_before: Offset(finished),
         tombstones_removed_before: Offset(removed),
+        copied_before: Offset::ZERO,
     }
 }
 
@@ -17,7 +18,8 @@ fn compaction(finished: i64, removed: i64) -> Compaction {
 fn differs_after(fetches: &[(i64, Compaction)]) -> bool {
     let mut gaps = GapHistory::default();
     for &(end, leader) in fetches {
-        let fetch = Fetch { log_end: Offset(end), is_log_empty: end == 0, has_gap: true, leader };
+        let fetch =
+            Fetch { log_end: Offset(end), is_log_empty: end == 0, has_gap: true, is_end_unconfirmed: false, leader };
         gaps.note_fetch(&fetch);
         let once = gaps.clone();
         gaps.note_fetch(&fetch);
@@ -80,8 +82,10 @@ fn lost_ranges_are_joined_and_bounded() {
 }
 
 #[test]
-fn the_file_is_read_as_written_or_not_at_all() {
+fn the_file_is_read_as_written_or_counts_as_a_difference() {
     let (seed, dir) = (corelog_base::test_support::seed(), tempfile::tempdir().unwrap());
+    let mut unknown = GapHistory::default();
+    unknown.may_differ = true;
     let mut random = StdRng::seed_from_u64(seed);
     for _ in 0..200 {
         let (mut gaps, mut offset) = (GapHistory::default(), || Offset(random.random_range(0..i64::MAX)));
@@ -93,8 +97,8 @@ fn the_file_is_read_as_written_or_not_at_all() {
         };
         let mut bytes = gaps.encode().into_bytes();
         let at = random.random_range(0..bytes.len());
-        assert_eq!((read(&bytes), read(&bytes[..at])), (gaps, GapHistory::default()), "seed {seed}");
+        assert_eq!((read(&bytes), read(&bytes[..at])), (gaps, unknown.clone()), "seed {seed}");
         bytes[at] ^= 1 << random.random_range(0..8);
-        assert_eq!(read(&bytes), GapHistory::default(), "seed {seed}");
+        assert_eq!(read(&bytes), unknown, "seed {seed}");
     }
 }

@@ -5,7 +5,6 @@ use super::follower::{FollowerError, LeaderOffsets};
 use super::state::{Role, State};
 use corelog_base::Now;
 use corelog_cluster::replication::assumed_compaction;
-use corelog_log::Truncation;
 use corelog_log::gaps::{Fetch, GapHistory};
 use corelog_record::BatchHeader;
 use corelog_ring::runtime;
@@ -47,18 +46,18 @@ pub(super) fn check_gaps(
         return Ok(());
     }
     let compaction = leader.compaction.unwrap_or_else(|| assumed_compaction(&state.log, leader.high_watermark, now));
-    check(state, records, Fetch { log_end: state.log.end_offset(), is_log_empty, has_gap, leader: compaction })
+    let log_end = state.log.end_offset();
+    let hides_epoch_start = BatchHeader::of(records).is_some_and(|first| {
+        first.base_offset() > log_end && Some(first.leader_epoch()) != state.log.epoch_at(log_end.plus(-1))
+    });
+    let is_end_unconfirmed =
+        hides_epoch_start && matches!(state.role, Role::Follower(None)) && state.high_watermark < log_end;
+    check(state, Fetch { log_end, is_log_empty, has_gap, is_end_unconfirmed, leader: compaction })
 }
 
 #[cold]
-fn check(state: &mut State, records: &[u8], fetch: Fetch) -> Result<(), FollowerError> {
+fn check(state: &mut State, fetch: Fetch) -> Result<(), FollowerError> {
     let (log, end) = (&state.log, fetch.log_end);
-    // A leader that copied a compacted log does not know where in a gap an epoch began, and misses a divergence there.
-    let hides_epoch_start = BatchHeader::of(records)
-        .is_some_and(|first| first.base_offset() > end && Some(first.leader_epoch()) != log.epoch_at(end.plus(-1)));
-    if hides_epoch_start && matches!(state.role, Role::Follower(None)) && state.high_watermark < end {
-        return Err(FollowerError::Truncate(Truncation::To(state.high_watermark)));
-    }
     let open_from = log.first_unstable_offset(end).filter(|first| *first < end && log.gaps().misses_tombstones(&fetch));
     state.is_before_gap = open_from.is_some();
     let mut gaps = log.gaps().clone();

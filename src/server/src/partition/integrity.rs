@@ -164,7 +164,10 @@ impl Partition {
             Gaps::RefusedToFollowers => matches!(reader, Reader::Replica { .. }),
             Gaps::Refused => true,
         };
-        plan.segment > offset && is_refused() && self.with_log(|log| !log.config().compact || log.is_damaged())
+        plan.segment > offset
+            && is_refused()
+            && self
+                .with_log(|log| plan.segment > log.gaps().compacted_before || log.is_damaged() || !log.config().compact)
     }
 
     /// For another replica's repair, whatever the role of this one: records that begin with the first intact batch from

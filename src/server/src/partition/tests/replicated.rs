@@ -206,13 +206,21 @@ fn a_new_leader_waits_briefly_for_the_first_batch_of_an_unknown_producer() {
 }
 
 #[test]
-fn a_follower_does_not_keep_uncommitted_records_before_a_gap_that_hides_the_start_of_an_epoch() {
-    with_follower(i64::MAX, async |follower| {
-        replicate(&follower, batches(&[(0, 1), (1, 1)]), 1).await.unwrap();
-        elect(&follower, 2, 6);
-        let appended = replicate(&follower, batches(&[(5, 6)]), 9).await;
-        assert!(matches!(appended, Err(FollowerError::Truncate(Truncation::To(Offset(1))))), "{appended:?}");
-    });
+fn uncommitted_records_before_a_gap_stay_and_are_reported_if_the_leader_cannot_confirm_them() {
+    for (copied_before, may_differ) in [(2, false), (5, true)] {
+        with_follower(i64::MAX, async |follower| {
+            replicate(&follower, batches(&[(0, 1), (1, 1)]), 1).await.unwrap();
+            elect(&follower, 2, 6);
+            let compaction =
+                Compaction { started_before: Offset(5), copied_before: Offset(copied_before), ..Default::default() };
+            let leader =
+                LeaderOffsets { high_watermark: Offset(9), log_start: Offset(0), compaction: Some(compaction) };
+            let fetch = || follower.append_fetched(&batches(&[(5, 6)]), leader, now());
+            let Err(FollowerError::UnrecordedGap(gap)) = fetch() else { panic!("the gap was not reported") };
+            follower.update_gaps(|gaps| gaps.note_fetch(&gap)).await.unwrap();
+            assert_eq!((fetch().is_ok(), follower.with_log(|log| log.gaps().may_differ)), (true, may_differ));
+        });
+    }
 }
 
 #[test]
@@ -248,8 +256,12 @@ fn a_follower_passes_a_removed_marker_only_without_open_transactions_and_after_i
         open.append(now().wall, None, Some(b"aborted"), &[]);
         replicate(&follower, batches(&[(0, 5)]), 2).await.unwrap();
         replicate(&follower, Bytes::from_iter(open.build()), 2).await.unwrap();
-        let compaction =
-            Compaction { started_before: Offset(8), finished_before: Offset(8), tombstones_removed_before: Offset(3) };
+        let compaction = Compaction {
+            started_before: Offset(8),
+            finished_before: Offset(8),
+            tombstones_removed_before: Offset(3),
+            ..Default::default()
+        };
         let leader = LeaderOffsets { high_watermark: Offset(9), log_start: Offset(0), compaction: Some(compaction) };
         let fetch = || follower.append_fetched(&batches(&[(8, 5)]), leader, now());
 

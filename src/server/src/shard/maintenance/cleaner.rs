@@ -209,6 +209,13 @@ async fn survey(shard: Rc<Shard>) -> Survey {
             true
         } else {
             match cleanable_range(&shard.shared, &partition).await {
+                Ok(Some(range @ Cleanable { future_timestamp: Some(time), .. })) => {
+                    let cause =
+                        format!("min.compaction.lag.ms waits for a record with the future timestamp {}", time.utc());
+                    warnings.set(WarningKind::Compaction, id, &partition.name, cause);
+                    survey.add(&partition, &range);
+                    true
+                }
                 Ok(range) => range.is_some_and(|range| survey.add(&partition, &range)),
                 Err(error) => {
                     if partition.first_segment() == first_segment && shard.replicas.leases.is_free(&id, Job::Compaction)

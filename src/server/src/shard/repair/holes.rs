@@ -231,7 +231,8 @@ impl Repairer {
         let may_be_compacted = is_compacted || cleaned.is_some() || partition.with_log(|log| log.config().compact);
         let is_whole = {
             let found = locked(segment);
-            !found.has_bad_file && (is_compacted || found.holes.is_empty())
+            let is_explained = is_compacted && (cleaned.is_none() || found.end() <= self.compaction.started_before);
+            !found.has_bad_file && (is_explained || found.holes.is_empty())
         };
         if is_whole || locked(segment).end() <= partition.start_offset() {
             return Ok(());
@@ -250,6 +251,10 @@ impl Repairer {
             let segment = segment.clone();
             // The next start removes what stays.
             drop(runtime::blocking(move || locked(&segment).abandon()).await);
+        }
+        if rewritten == Err(Obstacle::AbsentReplica) && self.on(segment, SegmentRepair::has_vanished).await? {
+            // Readers can skip an empty segment when their wait is over, and the next round finds the same hole.
+            self.replace(segment).await?;
         }
         rewritten
     }
@@ -424,8 +429,8 @@ fn offer_of(
     let assumed = if may_be_compacted && is_healthy { wanted.end } else { Offset::ZERO };
     let compaction = compaction.unwrap_or(Compaction {
         started_before: assumed,
-        finished_before: Offset::ZERO,
         tombstones_removed_before: assumed,
+        ..Compaction::default()
     });
     let filling = segment.filling(&records, wanted, compaction.started_before);
     let after_hole = BatchHeader::of(&records).map(BatchHeader::base_offset).filter(|base| *base >= wanted.end);

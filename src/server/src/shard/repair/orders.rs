@@ -1,10 +1,11 @@
 //! What only an operator may decide about a replica: `corelog replica`.
 
 use super::faults::{clear_fault, set_fault};
+use super::sources::{Answer, ask};
 use crate::shard::Shard;
 use crate::shard::maintenance::tombstones::report_difference;
 use crate::shard::replicas::WarningKind;
-use corelog_base::{BrokerId, TopicIdPartition, TopicPartition};
+use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::ReplicaFault;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
 use corelog_ring::runtime;
@@ -31,6 +32,8 @@ pub enum OrderError {
     NothingToAccept,
     #[error("no other replica leads the partition")]
     NoOtherLeader,
+    #[error("the leader does not answer, or its log is damaged")]
+    UnusableLeader,
     #[error("a rebuild needs metadata.version 3.7-IV2 or later")]
     OldMetadataVersion,
     #[error("the disk has no room for a second copy of the log; --discard deletes the old one first")]
@@ -51,7 +54,14 @@ pub async fn perform_order(shard: &Rc<Shard>, name: TopicPartition, order: Repli
             ReplicaOrder::Accept => accept(&owner, id).await?,
             _ if [node, BrokerId::NONE].contains(&registration.leader) => return Err(OrderError::NoOtherLeader),
             _ if image.metadata_version() < METADATA_VERSION_DIRECTORIES => return Err(OrderError::OldMetadataVersion),
-            _ => rebuild(&owner, id, &name, order).await?,
+            // The metadata still names a leader that has just failed.
+            _ => match ask(&owner, registration.leader, id, &(Offset::ZERO..Offset(1))).await {
+                Answer::Unknown => return Err(OrderError::UnusableLeader),
+                Answer::Records { is_healthy: false, compaction: Some(_), .. } => {
+                    return Err(OrderError::UnusableLeader);
+                }
+                Answer::Records { .. } | Answer::Refused => rebuild(&owner, id, &name, order).await?,
+            },
         }
         owner.shared.replica_faults.set_order(&id, order);
         Ok(())
