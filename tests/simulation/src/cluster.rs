@@ -1,85 +1,26 @@
-//! The nodes of a seed and their configuration, and the checks that look at their disks.
+//! The nodes of a seed, and the checks that look at their disks.
 
 use crate::coverage::count;
 use crate::features::Features;
 use crate::history::History;
 use crate::losses;
 use crate::metadata::{Excuse, Metadata};
-use crate::node::{CONTROLLER_PORT, MIN_ISR, Node, address};
-use crate::preservation::Holders;
-use crate::random::{one_in, pick};
-use crate::replica_log::{self, Batch, LOG_DIRS, METADATA_DIR};
+use crate::model::Model;
+use crate::node::Node;
+use crate::preservation::{self, Holders};
+use crate::replica_log::{self, Batch};
+use crate::settings::{choose_nodes, standalone_node};
 use crate::situation::Situation;
 use crate::tiered;
-use crate::workload::table::{self, Table};
-use crate::workload::{TOPIC, backlog, partition_name};
+use crate::workload::{TOPIC, backlog, partition_name, table};
 use corelog::base::local::Event;
 use corelog::base::{BrokerId, ErrorCode, Uuid};
-use corelog::metadata::PartitionRegistration;
-use corelog::metadata::store::{METADATA_PARTITION_DIR, Voter};
+use corelog::metadata::store::METADATA_PARTITION_DIR;
 use corelog::protocol::ApiKey;
 use corelog::remote_storage::MemoryStore;
 use corelog::ring::sim;
-use corelog::storage;
 use std::cell::{Cell, RefCell, RefMut};
 use std::rc::Rc;
-
-/// Timeouts are short, so that much happens in a few virtual seconds. Each seed picks one of the values.
-const SETTINGS: &[(&str, &[&str])] = &[
-    ("corelog.admin.listener", &[""]),
-    ("offsets.topic.num.partitions", &["1"]),
-    ("transaction.state.log.num.partitions", &["1"]),
-    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", &["1000"]),
-    ("share.coordinator.state.topic.num.partitions", &["1"]),
-    ("log.initial.task.delay.ms", &["100"]),
-    ("log.retention.check.interval.ms", &["200", "700"]),
-    ("log.cleaner.backoff.ms", &["200"]),
-    ("log.cleaner.dedupe.buffer.size", &["2097152"]),
-    ("group.initial.rebalance.delay.ms", &["0", "300"]),
-    ("group.min.session.timeout.ms", &["1000"]),
-    ("group.consumer.min.session.timeout.ms", &["1000"]),
-    ("group.consumer.session.timeout.ms", &["1500"]),
-    ("group.consumer.min.heartbeat.interval.ms", &["300"]),
-    ("group.consumer.heartbeat.interval.ms", &["300"]),
-    ("group.consumer.assignment.interval.ms", &["0", "1000"]),
-    ("metadata.log.dir", &[LOG_DIRS[0], METADATA_DIR]),
-    ("corelog.move.pause.max.ms", &["4", "100", "100"]),
-    // The smallest files are full after 16 commits.
-    ("corelog.flush.journal.bytes", &["0", "1", "1", "1000000"]),
-    ("log.index.interval.bytes", &["256", "4096"]),
-    ("log.segment.delete.delay.ms", &["500", "60000"]),
-    ("log.flush.offset.checkpoint.interval.ms", &["2000", "60000"]),
-];
-const STANDALONE_SETTINGS: &[(&str, &[&str])] = &[("log.flush.interval.messages", &["1"])];
-const CLUSTER_SETTINGS: &[(&str, &[&str])] = &[
-    // Otherwise a combined node that is the only voter lets nobody join.
-    ("corelog.standalone", &["false"]),
-    ("controller.listener.names", &["CONTROLLER"]),
-    ("broker.heartbeat.interval.ms", &["400"]),
-    ("broker.session.timeout.ms", &["1500"]),
-    ("corelog.balancer.interval.ms", &["100", "300"]),
-    ("corelog.balancer.heal.after.ms", &["0", "600", "2000"]),
-    ("corelog.log.dir.stall.timeout.ms", &["2000"]),
-    ("leader.imbalance.check.interval.seconds", &["2", "300", "300"]),
-    ("controller.quorum.election.timeout.ms", &["200", "500"]),
-    ("controller.quorum.election.backoff.max.ms", &["300"]),
-    ("controller.quorum.fetch.timeout.ms", &["700", "1200"]),
-    ("controller.quorum.retry.backoff.ms", &["50"]),
-    ("controller.quorum.request.timeout.ms", &["1000"]),
-    ("request.timeout.ms", &["1000", "5000"]),
-    ("replica.socket.timeout.ms", &["1000", "5000"]),
-    ("replica.lag.time.max.ms", &["700", "1200", "4000"]),
-    ("replica.fetch.backoff.ms", &["100", "500"]),
-    ("replica.fetch.max.bytes", &["300", "2000", "1048576"]),
-    ("replica.high.watermark.checkpoint.interval.ms", &["700", "5000"]),
-    ("corelog.replica.pipeline.min.rtt.ms", &["-1", "0", "1"]),
-    ("corelog.crash.detection.ms", &["0", "200", "200"]),
-    ("num.replica.fetchers", &["1", "1", "2"]),
-    ("max.incremental.fetch.session.cache.slots", &["1", "1000", "1000"]),
-    ("metadata.log.max.record.bytes.between.snapshots", &["500", "3000", "20971520"]),
-    ("metadata.max.retention.bytes", &["1", "104857600"]),
-    ("metadata.max.idle.interval.ms", &["500", "2000", "2000"]),
-];
 
 pub struct Cluster {
     /// By id, from 1. The brokers come first.
@@ -99,6 +40,8 @@ pub struct Cluster {
     pub has_swapped_addresses: Cell<bool>,
     /// A restart in place has waited in vain for the controller to record it.
     pub has_unannounced_restart: Cell<bool>,
+    /// Look-ups by time trust the index, as in Kafka.
+    pub has_wrong_time_index: Cell<bool>,
     /// Of the tiered topic, if this seed has one.
     pub store: Option<MemoryStore>,
     /// More metadata was committed.
@@ -106,69 +49,16 @@ pub struct Cluster {
     metadata: RefCell<Metadata>,
 }
 
-/// Each node draws its own number. Many shards take long to simulate, so they are rare.
-fn choose_shards() -> (&'static str, String) {
-    let shards = if one_in(12) { pick(&[5, 16, 64]) } else { pick(&[1, 1, 2, 3]) };
-    tracing::info!(shards);
-    ("corelog.shards", shards.to_string())
-}
-
-fn choose_settings(more: &[(&'static str, &[&str])], features: Features) -> Vec<(&'static str, String)> {
-    let tiering = if features.tiering { tiered::SETTINGS } else { &[] };
-    let mut settings =
-        Vec::from_iter(SETTINGS.iter().chain(more).chain(tiering).map(|(key, values)| (*key, pick(values).to_owned())));
-    settings.push(("log.dirs", LOG_DIRS[..1 + usize::from(features.moves || one_in(8))].join(",")));
-    if features.mqtt {
-        settings.push(("corelog.mqtt.listener", format!("0.0.0.0:{}", crate::node::MQTT_PORT)));
-        settings.push(("corelog.mqtt.subscriber.queue.max.bytes", pick(&["1024", "1048576"]).into()));
-    }
-    tracing::info!("settings: {settings:?}");
-    settings
-}
-
-pub fn standalone_node(id: u8, features: Features) -> Node {
-    Node::new(id, true, None, [choose_settings(STANDALONE_SETTINGS, features), vec![choose_shards()]].concat())
-}
-
-/// One or three controllers, in brokers' processes or on their own machines, as static voters or with kraft.version 1.
-fn choose_nodes(brokers: u8, situation: Situation, features: Features) -> Vec<Node> {
-    let first = pick(&[1, brokers + 1]);
-    // Only a quorum that is kept in the log can be formatted with `--standalone`.
-    let (voters, is_static) = if situation == Situation::Reformat { (3, false) } else { (pick(&[1, 3, 3]), one_in(2)) };
-    let controllers = first..first + voters;
-    tracing::info!(brokers, ?controllers, is_static);
-    let mut settings = choose_settings(CLUSTER_SETTINGS, features);
-    let prefix = |id| if is_static { format!("{id}@") } else { String::new() };
-    let addresses = controllers.clone().map(|id| format!("{}{}:{CONTROLLER_PORT}", prefix(id), address(id)));
-    let key = if is_static { "controller.quorum.voters" } else { "controller.quorum.bootstrap.servers" };
-    settings.extend([(key, Vec::from_iter(addresses).join(",")), ("min.insync.replicas", MIN_ISR.to_string())]);
-    let voters = controllers.clone().map(|id| Voter {
-        id: id.into(),
-        directory_id: storage::random_uuid(),
-        endpoints: vec![("CONTROLLER".into(), address(id).to_string(), CONTROLLER_PORT)],
-    });
-    let voters = if is_static { storage::Quorum::NotInLog } else { storage::Quorum::Controllers(voters.collect()) };
-    let node = |id| {
-        let (is_broker, is_controller) = (id <= brokers, controllers.contains(&id));
-        let roles = is_broker.then_some("broker").into_iter().chain(is_controller.then_some("controller"));
-        let mut settings = settings.clone();
-        settings.extend([("process.roles", Vec::from_iter(roles).join(",")), choose_shards()]);
-        Node::new(id, is_broker, is_controller.then(|| voters.clone()), settings)
-    };
-    (1..controllers.end.max(brokers + 1)).map(node).inspect(|node| node.format(&node.voters)).collect()
-}
-
 impl Cluster {
     /// Formats and starts the nodes. A single broker is a standalone node, which formats its directories itself.
     pub fn start(brokers: u8, situation: Situation, features: Features) -> Rc<Self> {
         let nodes = match brokers {
-            1 => vec![standalone_node(1, features)],
+            1 => vec![standalone_node(1, situation, features)],
             _ => choose_nodes(brokers, situation, features),
         };
         let store = features.tiering.then(MemoryStore::default).inspect(MemoryStore::mount);
         nodes.iter().for_each(Node::start);
-        let (history, healed, has_lost_files, has_emptied_voter, has_had_second_quorum, changed, metadata) =
-            Default::default();
+        let (history, healed, has_lost_files, has_emptied_voter, has_had_second_quorum, changed) = Default::default();
         Rc::new(Self {
             nodes,
             features,
@@ -182,7 +72,8 @@ impl Cluster {
             has_unannounced_restart: Cell::new(false),
             store,
             changed,
-            metadata,
+            metadata: RefCell::new(Metadata::new(features)),
+            has_wrong_time_index: Cell::new(false),
         })
     }
 
@@ -203,6 +94,12 @@ impl Cluster {
         let mut metadata = self.metadata.borrow_mut();
         let before = metadata.end_offset();
         metadata.catch_up(&self.nodes);
+        // A check that is reading the history leaves them to the next call.
+        if let Ok(mut history) = self.history.try_borrow_mut() {
+            for (partition, election) in metadata.lossy_elections.drain(..) {
+                history.partitions[partition].excuse(election);
+            }
+        }
         if metadata.end_offset() > before {
             self.changed.notify();
         }
@@ -232,6 +129,15 @@ impl Cluster {
         &self.nodes[..self.nodes.partition_point(|node| node.is_broker)]
     }
 
+    pub fn replicas(&self, topic: &str, partition: usize) -> Vec<&Node> {
+        let ids = self.metadata().partition(topic, partition).map(|state| state.replicas.clone());
+        ids.unwrap_or_else(|| vec![BrokerId(1)]).into_iter().map(|id| self.node(id)).collect()
+    }
+
+    pub fn model(&self, topic: &'static str) -> RefMut<'_, Model> {
+        RefMut::map(self.history.borrow_mut(), |history| history.models.entry(topic).or_default())
+    }
+
     pub fn any_broker(&self) -> &Node {
         &self.nodes[sim::random(self.brokers().len() as u64) as usize]
     }
@@ -246,13 +152,31 @@ impl Cluster {
         self.metadata().partition(topic, partition).is_some_and(|state| state.leader_epoch.0 > leader_epoch)
     }
 
-    /// A client has learned that `batch` is committed.
-    pub fn committed(&self, partition: usize, batch: Batch) {
-        if self.is_durable(TOPIC, partition)
-            && self.history.borrow_mut().partitions[partition].commit(&partition_name(partition), batch)
-        {
-            self.check_leader_candidates(partition);
+    /// `broker` has acknowledged `batch` with acks=all.
+    pub fn acknowledged(&self, partition: usize, batch: Batch, broker: BrokerId) {
+        // The response has no leader epoch, which matters only after an excused loss.
+        let log = (!self.is_durable(TOPIC, partition))
+            .then(|| replica_log::read(self.node(broker).machine, &partition_name(partition)));
+        let stored = log.into_iter().flatten().find(|(stored, _)| *stored == batch);
+        self.committed(partition, batch, stored.map_or(-1, |(_, epoch)| epoch));
+    }
+
+    /// A client has learned that `batch`, which was appended in `leader_epoch`, is committed. False if its loss is excused.
+    pub fn committed(&self, partition: usize, batch: Batch, leader_epoch: i32) -> bool {
+        let is_durable = self.is_durable(TOPIC, partition);
+        let mut history = RefMut::map(self.history.borrow_mut(), |history| &mut history.partitions[partition]);
+        if history.is_excused(batch, leader_epoch) || (self.is_standalone() && !is_durable) {
+            history.excused.insert(batch);
+            return false;
         }
+        if history.commit(&partition_name(partition), batch) {
+            drop(history);
+            self.check_leader_candidates(partition);
+            if !is_durable {
+                count("batches checked after an excused loss");
+            }
+        }
+        true
     }
 
     /// Every replica that the controller could elect has the last committed batch. This finds a possible loss without
@@ -261,13 +185,14 @@ impl Cluster {
         let (metadata, name) = (self.metadata(), partition_name(partition));
         let Some(state) = metadata.partition(TOPIC, partition) else { return };
         let history = &self.history.borrow().partitions[partition];
-        let last = match metadata.excuse(TOPIC, partition) {
-            None => history.last(),
-            Some(Excuse::Any) => None,
+        let surviving = match metadata.excuse(TOPIC, partition) {
+            None | Some(Excuse::Any) => None,
             // Some records were lost on all disks. That excuses no others.
             Some(Excuse::OnNoDisk) => {
                 let surviving = state.replicas.iter().flat_map(|id| losses::surviving(self.node(*id), &name));
-                let is_committed = |batch: &Batch| history.committed.get(&batch.offset) == Some(batch);
+                let is_committed = |batch: &Batch| {
+                    history.committed.get(&batch.offset) == Some(batch) || history.excused.contains(batch)
+                };
                 // The retry of a lost batch can get its old offset again, and is not committed yet.
                 let mut surviving = Vec::from_iter(surviving.filter(|(_, epoch)| *epoch < state.leader_epoch.0));
                 // Likewise, a former leader's diverged batch can have the offset at which its retry was committed.
@@ -280,7 +205,9 @@ impl Cluster {
                 surviving.into_iter().map(|(batch, _)| batch).rfind(is_committed)
             }
         };
-        let Some(batch) = last.filter(|batch| batch.offset >= history.deleted_before) else { return };
+        let Some(batch) = history.last().max(surviving).filter(|batch| batch.offset >= history.deleted_before) else {
+            return;
+        };
         for &id in state.isr.iter().chain(&state.elr).filter(|id| state.directory_of(**id) != Uuid::LOST) {
             let (node, registered) = (self.node(id), metadata.image().broker(id).expect("a registered broker"));
             let excused = node.has_had_loss_since(registered.incarnation_id) || node.losses.was_damaged(&name);
@@ -325,8 +252,8 @@ impl Cluster {
             {
                 return Err(format!("{name} is under-replicated: {state:?}"));
             }
+            // Each replica compacts by itself, so their logs differ.
             if name == table::PARTITION_NAME {
-                self.compare_tables(state)?;
                 continue;
             }
             let is_ours = name == partition_name(id.partition as usize);
@@ -354,21 +281,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Each replica compacts by itself, so their logs differ.
-    fn compare_tables(&self, state: &PartitionRegistration) -> Result<(), String> {
-        let table_of = |broker: BrokerId| Table::read(self.node(broker).machine);
-        let expected = table_of(state.leader);
-        match state.replicas.iter().find(|broker| table_of(**broker) != expected) {
-            Some(&broker) => Err(format!("broker {broker} has {:?}, and the leader {expected:?}", table_of(broker))),
-            None => Ok(()),
-        }
-    }
-
     /// The last checks and counts of a seed.
     pub fn finish(&self) {
         for node in &self.nodes {
             check_responses(node, self);
             check_crashes(node, self);
+            let is_false_alarm = !self.has_lost_files.get() && preservation::has_stray_files(node, true);
+            assert!(!is_false_alarm, "broker {} took a torn journal commit for damage", node.id);
             // The log is too small to roll, so only a fetched snapshot makes it begin later.
             if replica_log::read(node.machine, METADATA_PARTITION_DIR).first().is_some_and(|(it, _)| it.offset > 0) {
                 count("metadata snapshots fetched");

@@ -1,12 +1,14 @@
 //! The end of a tiered seed: the cluster loses more than replication can make up for, and the operator does what
 //! docs/operate/TIERED_DISASTERS.md says. What was in the store must stay there, and its offsets are not used again.
 
-use crate::cluster::{Cluster, standalone_node};
+use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::node::Node;
 use crate::random::{one_in, pause, pick};
 use crate::replica_log::{Batch, METADATA_DIR};
 use crate::restored::Client;
+use crate::settings::standalone_node;
+use crate::situation::Situation;
 use crate::workload::{PARTITIONS, TOPIC, partition_name};
 use crate::{disks, outage, tiered};
 use corelog::base::ErrorCode;
@@ -88,7 +90,7 @@ impl Disaster {
             }
             Self::Successor if uploaded.is_empty() => {}
             Self::Successor => {
-                let successor = standalone_node(SUCCESSOR_NODE, cluster.features);
+                let successor = standalone_node(SUCCESSOR_NODE, Situation::Tiered, cluster.features);
                 successor.restore(Vec::new(), TAKE_OWNERSHIP).await.expect("a restore");
                 successor.start();
                 let client = Client::of(cluster.any_broker());

@@ -6,7 +6,8 @@ use crate::coverage::count;
 use crate::node::Node;
 use crate::random::{one_in, pause, pick};
 use crate::replica_log::{self, MOUNTS};
-use crate::workload::{TOPIC, backlog, table};
+use crate::workload::{TOPIC, backlog, exactly_once, table};
+use corelog::log::directories::reserve::RESERVE;
 use corelog::log::format::files::PARTITION_METADATA;
 use corelog::ring::file::{File, OpenMode};
 use corelog::ring::fs;
@@ -73,6 +74,16 @@ pub fn fill(node: &Node, mount: &'static str, free_bytes: usize) -> Full {
         }
     };
     Full { machine, mount, _other_writer: one_in(2).then(|| spawn(take_all)) }
+}
+
+/// Moves the log dirs of a stopped broker to disks that have only `free_bytes` left.
+pub fn shrink(node: &Node, free_bytes: usize) {
+    node.has_had_disk_fault.set(true);
+    for mount in node.log_dirs() {
+        // The broker sizes its reserve by the disk.
+        node.machine.with_disk(|| fs::remove_file(&Path::new(mount).join(RESERVE))).expect("a healthy disk");
+        node.machine.shrink_mount(mount, free_bytes);
+    }
 }
 
 /// Whether the mount was filled, and has not got room again.
@@ -152,7 +163,7 @@ pub fn lose(cluster: &Cluster, node: &Node, loss: Loss) {
 fn damage(node: &Node, loss: Loss) {
     let mut names = Vec::from_iter(replica_log::directories(node.machine).into_iter().map(|(name, _)| name));
     // Only the main topic is read from every replica, which finds the damage.
-    names.retain(|name| !name.starts_with(backlog::TOPIC));
+    names.retain(|name| !name.starts_with(backlog::TOPIC) && !name.starts_with(exactly_once::TOPIC));
     if matches!(loss, Loss::Segment | Loss::EndOfSegment)
         && names.iter().any(|it| it == table::PARTITION_NAME)
         && one_in(2)

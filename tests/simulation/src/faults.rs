@@ -4,6 +4,7 @@ use crate::bit_rot;
 use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::disks::{self, Loss};
+use crate::file_damage;
 use crate::node::Node;
 use crate::outage;
 use crate::random::{millis, one_in, pause, pick};
@@ -40,6 +41,8 @@ enum Fault {
     ViolateInvariant,
     /// The broker is stopped, and returns with a damaged log or an empty disk.
     LoseFiles,
+    /// The broker is stopped, and returns with damaged indexes.
+    DamageIndexes,
     /// All nodes stop, if none is being restarted.
     Outage,
     StallConnections,
@@ -75,6 +78,7 @@ const FAULTS: &[Fault] = &[
     Fault::SwapAddresses,
     Fault::ViolateInvariant,
     Fault::LoseFiles,
+    Fault::DamageIndexes,
     Fault::StallConnections,
     Fault::ResetConnections,
     Fault::CutLink,
@@ -152,6 +156,11 @@ impl Injector {
         let cluster = &self.cluster;
         let isolated: Vec<_> = cluster.nodes.iter().filter(|node| !node.is_broker).collect();
         match fault {
+            Fault::Crash(Crash::PowerCut) | Fault::FailMount
+                if cluster.is_standalone() && cluster.features.unflushed =>
+            {
+                self.aim(Fault::Crash(Crash::Kill))
+            }
             Fault::ControllerFailover => Some((cluster.node(cluster.metadata().active_controller()?), pick(FAILOVERS))),
             Fault::EmptyControllerDisk if isolated.len() < 3 || cluster.has_emptied_voter.replace(true) => {
                 self.aim(Fault::ControllerFailover)
@@ -188,11 +197,16 @@ impl Injector {
         };
         tracing::info!("FAULT {fault:?}, node {}, {duration:?}", node.id);
         match fault {
-            Fault::Crash(_) | Fault::Restart | Fault::EmptyControllerDisk | Fault::LoseFiles | Fault::FailMount => {
+            Fault::Crash(_)
+            | Fault::Restart
+            | Fault::EmptyControllerDisk
+            | Fault::LoseFiles
+            | Fault::DamageIndexes
+            | Fault::FailMount => {
                 return self.restart(node, fault, duration / 2).await;
             }
             Fault::RestartInPlace => return self.restart(node, fault, duration / 10).await,
-            Fault::Freeze => machine.freeze(duration),
+            Fault::Freeze => node.freeze(duration),
             Fault::Outage => return self.outage().await,
             Fault::StallDisk => {
                 node.has_had_disk_fault.set(true);
@@ -252,6 +266,7 @@ impl Injector {
         match fault {
             // Also during a shutdown, or after it.
             Fault::Crash(crash) if !is_owner || one_in(2) => machine.crash(crash),
+            Fault::Crash(Crash::PowerCut) if one_in(2) => outage::tear_journal_commit(node).await,
             Fault::Crash(crash) => {
                 machine.crash_after_disk_operations(sim::random(40), crash);
                 pause(300..1000).await;
@@ -276,6 +291,8 @@ impl Injector {
                 disks::replace(node, &node.voters);
             } else if matches!(fault, Fault::LoseFiles) {
                 disks::lose(&self.cluster, node, Loss::choose());
+            } else if matches!(fault, Fault::DamageIndexes) {
+                file_damage::damage_indexes(&self.cluster, node);
             } else if !machine.has_power() && one_in(3) {
                 bit_rot::flip_in_journal(&self.cluster, node);
             }

@@ -3,7 +3,7 @@
 
 use crate::coverage::count;
 use crate::node::Node;
-use crate::preservation::on_disk;
+use crate::preservation::{Item, on_disk};
 use crate::replica_log::{self, Batch, LOG_DIRS};
 use crate::workload::{PARTITIONS, partition_name};
 use corelog::log::journal;
@@ -19,8 +19,8 @@ type BatchId = (i64, i32);
 pub struct Losses {
     /// By partition name.
     batches: RefCell<BTreeMap<String, BTreeSet<BatchId>>>,
-    /// Exactly the batches of the main topic that faults have taken, and that the machine has not got again.
-    pub destroyed: RefCell<BTreeSet<Batch>>,
+    /// Exactly what faults have taken, and the machine has not got again.
+    pub destroyed: RefCell<BTreeSet<Item>>,
     damaged: RefCell<Option<String>>,
     /// A fault other than a power cut took something.
     has_lost_files: Cell<bool>,
@@ -64,7 +64,7 @@ impl Losses {
         let before = look();
         fault();
         let [segments, journal] = look();
-        let is_replayed = |batch: &&Batch| is_power_cut && journal.contains(batch);
+        let is_replayed = |batch: &&Item| is_power_cut && journal.contains(batch);
         let lost =
             before[0].difference(&segments).filter(|batch| !is_replayed(batch)).chain(before[1].difference(&journal));
         self.destroyed.borrow_mut().extend(lost);
@@ -99,8 +99,8 @@ pub fn surviving(node: &Node, name: &str) -> Vec<(Batch, i32)> {
     log
 }
 
-/// Whether a batch may have been committed, and is now on no disk of `replicas`. It takes two copies to commit.
-pub fn has_lost_all_copies(nodes: &[Node], replicas: &[&Node], name: &str) -> bool {
+/// Whether a batch may have been committed, and is now on no disk of `replicas`. It takes `min_isr` copies to commit.
+pub fn has_lost_all_copies(nodes: &[Node], replicas: &[&Node], name: &str, min_isr: usize) -> bool {
     let is_durable = |node: &Node| node.losses.flushes_every_write.get() && !node.losses.has_lost_files.get();
     if nodes.iter().all(is_durable) && (0..PARTITIONS).any(|partition| partition_name(partition) == name) {
         return false;
@@ -108,7 +108,7 @@ pub fn has_lost_all_copies(nodes: &[Node], replicas: &[&Node], name: &str) -> bo
     let surviving = replicas.iter().flat_map(|node| surviving(node, name));
     let surviving = BTreeSet::from_iter(surviving.map(|(batch, epoch)| (batch.offset, epoch)));
     let lost = nodes.iter().flat_map(|node| node.losses.batches.borrow().get(name).cloned().unwrap_or_default());
-    let was_replicated = |id: &BatchId| nodes.iter().filter(|node| node.losses.includes(name, *id)).count() >= 2;
+    let was_replicated = |id: &BatchId| nodes.iter().filter(|node| node.losses.includes(name, *id)).count() >= min_isr;
     lost.filter(was_replicated).any(|id| !surviving.contains(&id))
 }
 

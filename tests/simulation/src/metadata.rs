@@ -2,14 +2,17 @@
 
 use crate::balancer_checks;
 use crate::coverage::count;
+use crate::features::Features;
+use crate::history::LossyElection;
 use crate::losses;
-use crate::node::{MIN_ISR, Node};
+use crate::node::Node;
 use crate::replica_log::{self, Batch};
+use crate::workload::partition_name;
 use corelog::base::{BrokerId, TopicIdPartition, Uuid};
 use corelog::metadata::image::Provenance;
 use corelog::metadata::loader::Loader;
 use corelog::metadata::store::METADATA_PARTITION_DIR;
-use corelog::metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration};
+use corelog::metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration, ResourceType};
 use corelog::record::{self, BatchView, Records};
 use std::collections::BTreeMap;
 
@@ -25,10 +28,13 @@ pub enum Excuse {
 
 #[derive(Default)]
 pub struct Metadata {
-    /// An operator has asked for one.
+    /// An operator has asked for one, or the configuration allows them.
     pub allows_unclean_elections: bool,
     /// All replicas failed together, so an election has to wait also for those that left the ISR first.
     pub compares_all_logs: bool,
+    /// Those in the main topic that the history has not got yet, with their partitions.
+    pub lossy_elections: Vec<(usize, LossyElection)>,
+    min_isr: usize,
     loader: Loader,
     /// Each batch by its end offset: epoch and checksum, and the image after it.
     batches: BTreeMap<i64, ((i32, u32), MetadataImage)>,
@@ -40,6 +46,10 @@ pub struct Metadata {
 }
 
 impl Metadata {
+    pub fn new(features: Features) -> Self {
+        Self { min_isr: features.min_isr(), allows_unclean_elections: features.unclean_elections, ..Self::default() }
+    }
+
     pub fn image(&self) -> &MetadataImage {
         self.loader.image()
     }
@@ -193,9 +203,12 @@ impl Metadata {
             ("reassignments cancelled", old.is_reassigning() && !new.is_reassigning() && !is_completed),
         ];
         events.into_iter().filter(|(_, happened)| *happened).for_each(|(name, _)| count(name));
-        if new.isr.len() >= MIN_ISR {
+        if new.isr.len() >= self.min_isr {
             self.last_full_isr.insert(id, new.isr.clone());
         }
+        let is_behind = |id: &BrokerId| new.replicas.contains(id) && !new.isr.contains(id);
+        let is_early = is_completed && old.adding_replicas.iter().any(is_behind);
+        assert!(!is_early, "a reassignment ended before its new replicas were in sync: {old:?} became {new:?}");
         if is_unclean {
             assert_eq!(new.recovery, LeaderRecoveryState::Recovering, "an unclean election is not marked: {new:?}");
             // The last eligible replica may be dropped by the same record, or have reported a loss.
@@ -207,13 +220,24 @@ impl Metadata {
         let is_damaged = |node: &Node| node.id == *leader && node.losses.was_damaged(&self.name_of(id));
         if is_unclean || (is_election && nodes.iter().any(is_damaged)) {
             self.excuse_loss(id, (old, *leader), nodes, is_unclean && self.allows_unclean_elections);
+            self.note_kept_batches(id, new, nodes);
         } else if old.isr == [*leader] && new.isr.len() > 1 && nodes.iter().any(is_damaged) {
             // A damaged last batch becomes a hole only when the leader appends after it.
             let replicas = Vec::from_iter(nodes.iter().filter(|node| old.replicas.contains(&node.id)));
             let name = self.name_of(id);
             if nodes.iter().any(|node| node.id == *leader && losses::has_lost_only_copy(node, &replicas, &name)) {
                 self.excuse_loss(id, (old, *leader), nodes, false);
+                self.note_kept_batches(id, new, nodes);
             }
+        }
+    }
+
+    fn note_kept_batches(&mut self, id: TopicIdPartition, new: &PartitionRegistration, nodes: &[Node]) {
+        let (name, partition) = (self.name_of(id), id.partition as usize);
+        if self.lossy.contains_key(&id) && name == partition_name(partition) {
+            let leader = nodes.iter().find(|node| node.id == new.leader).expect("a leader");
+            let kept = replica_log::read(leader.machine, &name).into_iter().map(|(batch, _)| batch).collect();
+            self.lossy_elections.push((partition, LossyElection { leader_epoch: new.leader_epoch.0, kept }));
         }
     }
 
@@ -232,7 +256,7 @@ impl Metadata {
         compared.retain(|node| self.compares_all_logs || was_in_isr(node) || self.is_active(node.id));
         let (excuse, counted_as) = if is_forced {
             (Excuse::Any, "losses excused: forced")
-        } else if !losses::has_lost_all_copies(nodes, &compared, &name) {
+        } else if !losses::has_lost_all_copies(nodes, &compared, &name, self.min_isr) {
             if !nodes.iter().any(|node| node.id == leader && losses::has_lost_only_copy(node, &replicas, &name)) {
                 return;
             }
@@ -264,9 +288,12 @@ impl Metadata {
             // Checkpoints name no topic id, so a log that was not created before a crash can pass for its lost predecessor.
             let is_recreated = self.image().topic_by_id(&id.topic_id).is_some_and(|it| &*it.name == RECREATED_TOPIC);
             let has_had_fault = |id: &BrokerId| has_had_fault(id) || (is_recreated && is_lost(*id));
+            let own_min_isr = self.image().topic_by_id(&id.topic_id).and_then(|topic| {
+                self.image().config_value(ResourceType::Topic, &topic.name, "min.insync.replicas")?.parse().ok()
+            });
             let is_valid = state.isr.iter().all(|id| self.is_active(*id) && !state.elr.contains(id))
                 && state.isr.iter().chain(&state.elr).all(|id| state.replicas.contains(id))
-                && (state.elr.is_empty() || state.isr.len() < MIN_ISR)
+                && (state.elr.is_empty() || state.isr.len() < own_min_isr.unwrap_or(self.min_isr))
                 && state.replicas.iter().all(|id| !is_lost(*id) || has_had_fault(id))
                 && match state.leader {
                     // A rebuilt replica joins the ISR while it is reported as lost. It may lead after its next report.

@@ -4,7 +4,7 @@ use crate::losses::Losses;
 use crate::replica_log::{LOG_DIRS, METADATA_DIR};
 use crate::{disks, tiered};
 use corelog::base::local::{Event, oneshot};
-use corelog::base::{BrokerId, Uuid};
+use corelog::base::{BrokerId, TopicPartition, Uuid};
 use corelog::bucket_restore::{self, BucketArguments};
 use corelog::config::Config;
 use corelog::metadata::{features, store};
@@ -24,8 +24,6 @@ use std::time::Duration;
 pub const PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
 pub const MQTT_PORT: u16 = 1883;
-/// `min.insync.replicas` of a cluster.
-pub const MIN_ISR: usize = 2;
 pub const CLUSTER_ID: &str = "c2ltdWxhdGVkLWNsdXN0ZQ";
 
 // Mail to a shard must be `Send`, so it cannot carry these.
@@ -49,6 +47,8 @@ pub struct Node {
     pub has_had_disk_error: Cell<bool>,
     /// It runs a quorum of its own, which the checks ignore.
     pub is_stranger: Cell<bool>,
+    /// How often it was started or frozen.
+    pub interruptions: Cell<u32>,
     config: Config,
     process: Rc<Process>,
 }
@@ -98,6 +98,7 @@ impl Node {
             has_had_disk_fault: Cell::new(false),
             has_had_disk_error: Cell::new(false),
             is_stranger: Cell::new(false),
+            interruptions: Cell::new(0),
             is_broker,
             is_controller,
             config: Config::from_overrides(&overrides).expect("a valid configuration"),
@@ -131,6 +132,7 @@ impl Node {
     pub fn start(&self) {
         let (id, machine, config, process) = (self.id, self.machine, self.config.clone(), self.process.clone());
         let session = process.session.take().filter(|_| machine.has_power());
+        self.interruptions.update(|count| count + 1);
         process.handle.take();
         process.allowed_exit.take();
         process.asked_to_stop.set(false);
@@ -218,6 +220,25 @@ impl Node {
     /// After a crash it stays as it was, until the next start.
     pub fn controller_shard(&self) -> Option<ShardProbe> {
         SHARDS.with_borrow(|shards| shards.get(&(self.machine, true))?.upgrade())
+    }
+
+    /// Whether its replica of the first partition of `topic` warns that it may have missed tombstones or markers.
+    pub fn may_differ(&self, topic: &str) -> bool {
+        let warning = (TopicPartition::new(topic, 0), "may_differ");
+        self.broker_shard().is_some_and(|shard| shard.log_warnings().contains(&warning))
+    }
+
+    pub fn rebuild_replica(&self, topic: &str) {
+        self.broker_shard().expect("a running broker").rebuild_replica(TopicPartition::new(topic, 0));
+    }
+
+    pub fn accept_replica(&self, topic: &str) {
+        self.broker_shard().expect("a running broker").accept_replica(TopicPartition::new(topic, 0));
+    }
+
+    pub fn freeze(&self, duration: Duration) {
+        self.interruptions.update(|count| count + 1);
+        self.machine.freeze(duration);
     }
 
     pub fn terminate(&self) {

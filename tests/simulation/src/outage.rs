@@ -25,6 +25,7 @@ pub async fn stop(node: &Node, crash: Option<Crash>) {
 /// Machines that are `on_battery` are killed in place of a power cut.
 pub async fn stop_all(cluster: &Cluster, on_battery: impl Fn(&Node) -> bool) {
     let all = [None, Some(Crash::Kill), Some(Crash::PowerCut)];
+    let on_battery = |node: &Node| on_battery(node) || (cluster.is_standalone() && cluster.features.unflushed);
     let ways = pick(&[&all[..1], &all[1..2], &all[2..], &all[2..], &all]);
     // A broker that is stopped cleanly leaves the ISR, also if the others have already crashed.
     cluster.metadata().compares_all_logs &= ways.len() == 1;
@@ -50,6 +51,17 @@ pub async fn run(cluster: &Cluster, loss: Option<(&Node, Loss)>) {
     }
 }
 
+/// Cuts the power in the middle of a journal commit, if the node writes a large one soon.
+pub async fn tear_journal_commit(node: &Node) {
+    let was_running = node.machine.is_running();
+    node.machine.cut_power_during_write("corelog-journal");
+    pause(700..1500).await;
+    if was_running && !node.machine.has_power() {
+        count("journal commits torn");
+    }
+    node.machine.crash(Crash::PowerCut);
+}
+
 /// Cuts the power of all nodes under load, and often once more within the first disk operations of their start.
 pub async fn cut_power_repeatedly(cluster: &Cluster) {
     let cut_and_start = || {
@@ -61,6 +73,9 @@ pub async fn cut_power_repeatedly(cluster: &Cluster) {
     let (cuts, restart_ms) = if cluster.is_standalone() { (12, 0) } else { (3, 2500) };
     for _ in 0..cuts {
         pause(restart_ms + 200..restart_ms + 1200).await;
+        if one_in(3) {
+            tear_journal_commit(cluster.any_broker()).await;
+        }
         cut_and_start();
         if one_in(2) {
             for node in &cluster.nodes {

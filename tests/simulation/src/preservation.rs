@@ -1,39 +1,77 @@
-//! An acknowledged batch that is intact on any disk or in the store stays somewhere, until a user's order removes it. Stray logs,
-//! future logs and journals count. No election and no damage to other batches is an excuse.
+//! An acknowledged record that is intact on any disk or in the store stays somewhere, until a user's order or the topic's policy
+//! removes it. Stray logs, future logs and journals count. No election and no damage to other records is an excuse.
 
 use crate::cluster::Cluster;
 use crate::coverage::count;
+use crate::model::records_of;
 use crate::node::Node;
 use crate::replica_log::{self, Batch, LOG_DIRS, intact_batches};
 use crate::tiered;
-use crate::workload::{PARTITIONS, TOPIC, partition_name};
+use crate::workload::{TOPIC, backlog, exactly_once, keyed, offsets, table};
 use corelog::base::{BrokerId, TopicPartition};
 use corelog::log::format::checkpoint::OffsetCheckpoint;
 use corelog::log::journal::is_journal_file;
+use corelog::record::BatchView;
 use corelog::ring::fs;
 use corelog::ring::sim::Machine;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// The segments of the main topic, whatever their directory's suffix, or else the journal files.
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
+const TOPICS: [&str; 5] = [TOPIC, backlog::TOPIC, table::TOPIC, exactly_once::TOPIC, OFFSETS_TOPIC];
+
+/// What must be preserved. Each has a random id in its bytes, so it needs no partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Item {
+    Batch(Batch),
+    /// A record of a model. Compaction may rewrite its batch.
+    Record(u64),
+    /// The offset commit of the group with this number.
+    Commit(u64),
+}
+
+/// The segments of [`TOPICS`], whatever their directory's suffix, or else the journal files.
 pub fn files(of_journal: bool) -> Vec<PathBuf> {
-    let list =
-        |dir: PathBuf| fs::read_dir(&dir).unwrap_or_default().into_iter().map(move |it| (dir.join(&it.name), it.name));
-    let top = LOG_DIRS.into_iter().flat_map(|dir| list(dir.into()));
-    let is_searched = |name: &str| {
-        if of_journal { name.ends_with("-stray") } else { name.starts_with(TOPIC) && !name.ends_with("-delete") }
+    let is_searched = |name: &str| match of_journal {
+        true => name.ends_with("-stray") || name.contains("journal"),
+        false => TOPICS.iter().any(|topic| name.starts_with(topic)) && !name.ends_with("-delete"),
     };
-    let all = top.flat_map(|(path, name)| if is_searched(&name) { list(path).collect() } else { vec![(path, name)] });
     let is_wanted = |name: &str| {
         if of_journal { is_journal_file(name) } else { name.ends_with(".log") || name.ends_with(".log.swap") }
     };
-    all.filter(|(_, name)| is_wanted(name)).map(|(path, _)| path).collect()
+    let (mut dirs, mut found) = (Vec::from(LOG_DIRS.map(PathBuf::from)), Vec::new());
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(&dir).unwrap_or_default() {
+            if entry.is_dir && is_searched(&entry.name) {
+                dirs.push(dir.join(entry.name));
+            } else if !entry.is_dir && is_wanted(&entry.name) {
+                found.push(dir.join(entry.name));
+            }
+        }
+    }
+    found
 }
 
-/// Each batch has a random id in its records, so it needs no partition.
-pub fn on_disk(machine: Machine, in_journal: bool) -> BTreeSet<Batch> {
-    let read = |path: PathBuf| intact_batches(&fs::read(&path).expect("a listed file"));
-    machine.with_disk(|| files(in_journal).into_iter().flat_map(read).map(|(batch, _)| batch).collect())
+pub fn has_stray_files(node: &Node, of_journal: bool) -> bool {
+    node.machine.with_disk(|| files(of_journal)).iter().any(|path| path.to_string_lossy().contains("-stray/"))
+}
+
+pub fn on_disk(machine: Machine, in_journal: bool) -> BTreeSet<Item> {
+    let mut items = Vec::new();
+    for path in machine.with_disk(|| files(in_journal)) {
+        let bytes = machine.with_disk(|| fs::read(&path)).expect("a listed file");
+        let may_have_commits = in_journal || path.to_string_lossy().contains(OFFSETS_TOPIC);
+        for (batch, place) in intact_batches(&bytes) {
+            let view = BatchView::parse(&bytes[place]).expect("an intact batch");
+            items.push(Item::Batch(batch));
+            items.extend(records_of(&view).iter().map(|record| Item::Record(record.id)));
+            if may_have_commits {
+                let keys = view.records().map_while(Result::ok).filter_map(|record| record.value.and(record.key));
+                items.extend(keys.filter_map(offsets::group_number).map(Item::Commit));
+            }
+        }
+    }
+    items.into_iter().collect()
 }
 
 /// An offset of the main topic from a checkpoint `file`.
@@ -45,48 +83,60 @@ pub fn checkpointed(node: &Node, file: &str, partition: usize) -> i64 {
     node.machine.with_disk(|| LOG_DIRS.map(Path::new).into_iter().filter_map(read).min()).unwrap_or_default().0
 }
 
-/// Who had each acknowledged batch at the last check.
+/// Who had each item at the last check.
 #[derive(Default)]
-pub struct Holders(BTreeMap<(usize, Batch), Vec<BrokerId>>);
+pub struct Holders(BTreeMap<Item, Vec<BrokerId>>);
+
+/// What the clients were promised and nothing may remove yet, with its topic and partition.
+fn promised(cluster: &Cluster) -> Vec<(&'static str, usize, Item)> {
+    let (history, mut items) = (cluster.history.borrow(), Vec::new());
+    for (partition, history) in history.partitions.iter().enumerate() {
+        let batches = history.committed.values().chain(&history.excused);
+        let kept = batches.filter(|batch| batch.offset >= history.deleted_before);
+        items.extend(kept.map(|batch| (TOPIC, partition, Item::Batch(*batch))));
+    }
+    // The store is searched only for batches. A drill with tiered storage reads its records instead.
+    for (topic, model) in history.models.iter().filter(|(topic, _)| **topic != TOPIC || cluster.store.is_none()) {
+        // A transaction whose commit was lost is aborted, and the cleaner removes its records.
+        let has_all_commits = keyed::is_durable(cluster, topic);
+        let kept = model.preserved().filter(|write| has_all_commits || !write.is_transactional);
+        items.extend(kept.map(|write| (*topic, 0, Item::Record(write.id))));
+    }
+    items.extend(history.backlog.preserved().map(|(partition, batch)| (backlog::TOPIC, partition, Item::Batch(batch))));
+    let groups = history.offsets.keys().filter_map(|group| offsets::group_number(group.as_bytes()));
+    items.extend(groups.map(|number| (OFFSETS_TOPIC, 0, Item::Commit(number))));
+    items
+}
 
 pub fn check(cluster: &Cluster) {
     let brokers = cluster.brokers();
     brokers.iter().for_each(check_moves);
-    let segments = Vec::from_iter(brokers.iter().map(|node| on_disk(node.machine, false)));
-    let mut journals = None;
-    for partition in 0..PARTITIONS {
-        let (history, Holders(known)) =
-            (&cluster.history.borrow().partitions[partition], &mut *cluster.holders.borrow_mut());
-        for (_, &batch) in history.committed.range(history.deleted_before..) {
-            let holders_in = |disks: &[BTreeSet<Batch>]| {
-                let holders = (0..brokers.len()).filter(|at| disks[*at].contains(&batch));
-                Vec::from_iter(holders.map(|at| brokers[at].id))
-            };
-            let mut holders = holders_in(&segments);
-            let is_stored = || cluster.store.as_ref().is_some_and(|store| tiered::is_stored(store, partition, batch));
-            if holders.is_empty() && !is_stored() {
-                holders = holders_in(
-                    journals.get_or_insert_with(|| Vec::from_iter(brokers.iter().map(|it| on_disk(it.machine, true)))),
-                );
-                if holders.is_empty() {
-                    known.remove(&(partition, batch)).inspect(|last| check_removal(cluster, partition, batch, last));
-                    continue;
-                }
+    let read_all = |in_journal| Vec::from_iter(brokers.iter().map(|node| on_disk(node.machine, in_journal)));
+    let (segments, mut journals, Holders(known)) = (read_all(false), None, &mut *cluster.holders.borrow_mut());
+    for (topic, partition, item) in promised(cluster) {
+        let holders_in = |disks: &[BTreeSet<Item>]| {
+            Vec::from_iter(brokers.iter().zip(disks).filter(|(_, disk)| disk.contains(&item)).map(|(node, _)| node.id))
+        };
+        let is_stored = || match (&cluster.store, item) {
+            (Some(store), Item::Batch(batch)) => tiered::is_stored(store, partition, batch),
+            _ => false,
+        };
+        let mut holders = holders_in(&segments);
+        if holders.is_empty() && !is_stored() {
+            holders = holders_in(journals.get_or_insert_with(|| read_all(true)));
+            if holders.is_empty() {
+                let Some(last) = known.remove(&item) else { continue };
+                let is_destroyed = last.iter().any(|id| cluster.node(*id).losses.destroyed.borrow().contains(&item));
+                assert!(is_destroyed, "{topic}-{partition}: the last copy of the acknowledged {item:?} left {last:?}");
+                count("last copies destroyed by a fault");
+                continue;
             }
-            known.insert((partition, batch), holders);
         }
+        known.insert(item, holders);
     }
     for (node, present) in brokers.iter().zip(&segments) {
-        node.losses.destroyed.borrow_mut().retain(|batch| !present.contains(batch));
+        node.losses.destroyed.borrow_mut().retain(|item| !present.contains(item));
     }
-}
-
-fn check_removal(cluster: &Cluster, partition: usize, batch: Batch, holders: &[BrokerId]) {
-    let name = partition_name(partition);
-    if holders.iter().any(|id| cluster.node(*id).losses.destroyed.borrow().contains(&batch)) {
-        return count("last copies destroyed by a fault");
-    }
-    panic!("{name}: the last copy of the acknowledged {batch:?} is gone from {holders:?}");
 }
 
 /// A second directory has a partition's name only when it is complete.

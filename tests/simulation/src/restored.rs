@@ -1,11 +1,13 @@
 //! Nodes that `corelog restore --from` has built from the store, and a client that knows nothing of their history.
 
-use crate::cluster::{Cluster, standalone_node};
+use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::node::{Node, PORT, address};
 use crate::outage;
 use crate::random::{one_in, pause, pick};
 use crate::replica_log::Batch;
+use crate::settings::standalone_node;
+use crate::situation::Situation;
 use crate::wire::{Connection, status};
 use crate::workload::{NewBatch, PARTITIONS, TOPIC, batches, partition_name};
 use corelog::base::{ErrorCode, Offset, Uuid};
@@ -24,7 +26,7 @@ const TIMEOUT_MS: i32 = 2000;
 
 /// Restores a read-only copy during the faults, and uses it. The cluster's own checks show that it changes nothing in the store.
 pub async fn rehearse(cluster: Rc<Cluster>) {
-    let node = standalone_node(REHEARSAL_NODE, cluster.features);
+    let node = standalone_node(REHEARSAL_NODE, Situation::Tiered, cluster.features);
     pause(1000..5000).await;
     while node.restore(Vec::new(), OwnershipArguments { take_ownership: false, read_only: true }).await.is_err() {
         if cluster.healed.get() {

@@ -6,13 +6,15 @@ use crate::features::Features;
 use crate::random::{one_in, pause, pick};
 use crate::situation::Situation;
 use crate::workload::{backlog, balancer, moves, reconfiguration, table};
-use crate::{backup, coverage, faults, isolation, load, node, outage, preservation, restored, rival, tiered, workload};
+use crate::{
+    backup, coverage, drills, faults, isolation, load, node, outage, preservation, restored, rival, tiered, workload,
+};
 use corelog::peer::before;
 use corelog::ring::{clock, runtime, sim};
 use std::rc::Rc;
 use std::time::Duration;
 
-const STANDALONE_EVERY: u64 = 8;
+const STANDALONE_EVERY: u64 = 6;
 const FAULTS_FOR: Duration = Duration::from_secs(7);
 /// After a staged situation.
 const LATER_FAULTS_FOR: Duration = Duration::from_secs(3);
@@ -25,16 +27,34 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
         None | Some(Situation::Mixed | Situation::Tiered | Situation::Mqtt) => seed.is_multiple_of(STANDALONE_EVERY),
         // No other replica can make up for a loss there.
         Some(Situation::PowerCuts) => seed.is_multiple_of(2),
-        Some(_) => false,
+        Some(other) => other.is_standalone_drill() && seed.is_multiple_of(2),
     };
-    let situation = forced.unwrap_or_else(|| if is_standalone { Situation::Mixed } else { Situation::choose() });
+    let situation = forced.unwrap_or_else(|| Situation::choose(is_standalone));
     let features = Features::choose(situation);
     tracing::info!(?situation, ?features);
-    let (balances, brokers) =
-        (features.balancer && !is_standalone, if features.balancer { [4, 4, 5] } else { [3, 3, 4] });
-    let cluster = Cluster::start(if is_standalone { 1 } else { pick(&brokers) }, situation, features);
+    let brokers = match situation {
+        _ if is_standalone => 1,
+        Situation::SlowReassignment => 5,
+        _ if situation.is_drill() => 3,
+        _ if features.balancer => pick(&[4, 4, 5]),
+        _ => pick(&[3, 3, 4]),
+    };
+    let cluster = Cluster::start(brokers, situation, features);
     let following = runtime::spawn(follow_metadata(cluster.clone()));
     eventually(|| cluster.converged()).await;
+    if situation.is_drill() {
+        let _preserving = runtime::spawn(check_preservation(cluster.clone()));
+        drills::run(&cluster, situation).await;
+        cluster.finish();
+    } else {
+        run_workload(cluster, situation, following).await;
+    }
+    sim::trace_hash()
+}
+
+/// `following` checks the metadata until a disaster replaces it.
+async fn run_workload(cluster: Rc<Cluster>, situation: Situation, following: runtime::Task<()>) {
+    let (features, balances) = (cluster.features, cluster.features.balancer && !cluster.is_standalone());
     let older_quorum = features.tiering.then(|| OlderQuorum::save(&cluster));
     step("creating the topic", workload::create_topic(&cluster, situation)).await;
     if features.table {
@@ -42,6 +62,9 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     }
     if features.backlog {
         step("creating the backlog", backlog::create(&cluster)).await;
+    }
+    if features.exactly_once {
+        step("creating the output topic", workload::exactly_once::create(&cluster)).await;
     }
     let preserving = runtime::spawn(check_preservation(cluster.clone()));
     let checking = runtime::spawn(check_after_each_change(cluster.clone()));
@@ -96,7 +119,7 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     }
     if features.table {
         eventually(|| table::verify(&cluster)).await;
-        table::count_removed(&cluster);
+        table::finish(&cluster);
     }
     step("reading all records", workload::verify_records(&cluster)).await;
     step("reading all committed offsets", workload::verify_offsets(&cluster)).await;
@@ -118,15 +141,14 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
         drop((following, checking, supervising, varying));
         step("recovering from a disaster", disaster.strike(&cluster)).await;
     }
-    sim::trace_hash()
 }
 
-async fn step<T>(name: &str, work: impl Future<Output = T>) -> T {
+pub async fn step<T>(name: &str, work: impl Future<Output = T>) -> T {
     let finished = before(clock::mono().plus(STEP_TIMEOUT), work).await;
     finished.unwrap_or_else(|| panic!("{name} did not finish within {STEP_TIMEOUT:?}"))
 }
 
-async fn eventually(converged: impl Fn() -> Result<(), String>) {
+pub async fn eventually(converged: impl Fn() -> Result<(), String>) {
     let deadline = sim::elapsed() + STEP_TIMEOUT;
     while let Err(why) = converged() {
         assert!(sim::elapsed() < deadline, "the cluster does not converge: {why}");

@@ -49,13 +49,61 @@ pub enum Situation {
     PowerCuts,
     /// MQTT devices move between brokers that freeze. Other seeds draw MQTT as a feature.
     Mqtt,
+    /// Drill: a stopped broker's indexes, checkpoints or segments are damaged.
+    FileDamage,
+    /// Drill: old segments are removed under a running broker.
+    VanishedFiles,
+    /// Drill: two replicas lose the same records while the third is away.
+    RepairWait,
+    /// Drill: a replica of a compacted topic is away for days.
+    LongAbsence,
+    /// Drill: only the old leader has some acknowledged records.
+    UncleanElection,
+    /// Drill: records are removed by time, by size or by DeleteRecords.
+    Retention,
+    /// Drill: committed offsets expire.
+    OffsetExpiry,
+    /// Drill: a running broker refuses the connections of one peer.
+    RefusedPort,
+    /// Drill: an ISR expansion arrives after the follower's restart.
+    LateIsrChange,
+    /// Drill: one of two new replicas cannot fetch.
+    SlowReassignment,
 }
 
+/// Each drill with its weight among the seeds of a cluster, and among those of a standalone node.
+const DRILLS: &[(Situation, usize, usize)] = &[
+    (Situation::FileDamage, 8, 10),
+    (Situation::VanishedFiles, 2, 2),
+    (Situation::RepairWait, 2, 0),
+    (Situation::LongAbsence, 6, 0),
+    (Situation::UncleanElection, 3, 0),
+    (Situation::Retention, 3, 3),
+    (Situation::OffsetExpiry, 1, 1),
+    (Situation::RefusedPort, 1, 0),
+    (Situation::LateIsrChange, 1, 0),
+    (Situation::SlowReassignment, 1, 0),
+];
+
 impl Situation {
-    pub fn choose() -> Self {
+    pub fn is_drill(self) -> bool {
+        DRILLS.iter().any(|(drill, ..)| *drill == self)
+    }
+
+    pub fn is_standalone_drill(self) -> bool {
+        DRILLS.iter().any(|(drill, _, weight)| *drill == self && *weight > 0)
+    }
+
+    pub fn choose(is_standalone: bool) -> Self {
         use Situation::*;
+        if one_in(if is_standalone { 2 } else { 4 }) {
+            let weighted = DRILLS.iter().flat_map(|&(drill, in_cluster, alone)| {
+                std::iter::repeat_n(drill, if is_standalone { alone } else { in_cluster })
+            });
+            return pick(&Vec::from_iter(weighted));
+        }
         let others = [Isolation, DiskFull, DiskStall, DiskLoss, Outage, Outage, Reformat, Compaction, Group, Recreate];
-        if sim::random(5) < 2 { Mixed } else { pick(&others) }
+        if is_standalone || sim::random(5) < 2 { Mixed } else { pick(&others) }
     }
 
     /// Stages a situation that needs running clients. False if this is none.
@@ -63,7 +111,7 @@ impl Situation {
         if self == Self::Mqtt && !cluster.is_standalone() {
             // Long enough for its devices to go on elsewhere, while their last packets lie in its sockets.
             pause(500..1500).await;
-            cluster.any_broker().machine.freeze(Duration::from_secs(6));
+            cluster.any_broker().freeze(Duration::from_secs(6));
             pause(5000..6500).await;
             return true;
         }
@@ -162,7 +210,7 @@ async fn replica_away(cluster: &Rc<Cluster>) {
     let away = millis(3000..6000);
     tracing::info!("FAULT away, node {}, {away:?}", victim.id);
     if one_in(3) {
-        victim.machine.freeze(away);
+        victim.freeze(away);
         sleep(away).await;
     } else {
         outage::stop(victim, pick(&[None, Some(Crash::Kill)])).await;

@@ -79,6 +79,12 @@ pub fn stored_batches(store: &MemoryStore, partition: usize) -> Vec<StoredBatch>
     stored
 }
 
+/// The end offset of the oldest completely uploaded segment.
+pub fn lowest_segment_end(store: &MemoryStore, partition: usize) -> Option<i64> {
+    let ends = stored_batches(store, partition).into_iter().map(|it| (it.segment, it.batch.end_offset));
+    BTreeMap::from_iter(ends).into_values().min()
+}
+
 /// Whether a completely uploaded segment of `partition` has `batch`.
 pub fn is_stored(store: &MemoryStore, partition: usize, batch: Batch) -> bool {
     let mut logs = segments(store, partition).filter_map(|segment| store.get(&format!("{segment}.log")));

@@ -12,17 +12,19 @@ pub struct Connection {
     /// The correlation ids of the last request and the last response.
     last_request: i32,
     last_response: i32,
+    /// Sends the last versions before KIP-890.
+    pub uses_old_transactions: bool,
 }
 
 impl Connection {
     pub fn new(stream: Stream) -> Self {
-        Self { stream, received: BytesMut::new(), last_request: 0, last_response: 0 }
+        Self { stream, received: BytesMut::new(), last_request: 0, last_response: 0, uses_old_transactions: false }
     }
 
     /// `None` when the connection has ended.
     pub async fn send_request<R: Request>(&mut self, request: &R) -> Option<()> {
         self.last_request += 1;
-        let (version, correlation_id) = (version::<R>(), self.last_request);
+        let (version, correlation_id) = (version::<R>(self.uses_old_transactions), self.last_request);
         let header =
             RequestHeader { request_api_key: R::KEY, request_api_version: version, correlation_id, client_id: None };
         self.send([encode(&header, R::API.request_header_version(version)), encode(request, version)]).await
@@ -32,9 +34,10 @@ impl Connection {
     pub async fn receive_response<R: Request>(&mut self) -> Option<R::Response> {
         let frame = &mut Decoder::new(self.receive().await?);
         self.last_response += 1;
-        let header = ResponseHeader::decode(frame, R::API.response_header_version(version::<R>()));
+        let header =
+            ResponseHeader::decode(frame, R::API.response_header_version(version::<R>(self.uses_old_transactions)));
         assert_eq!(header, Ok(ResponseHeader { correlation_id: self.last_response }));
-        Some(R::Response::decode(frame, version::<R>()).expect("a well-formed response"))
+        Some(R::Response::decode(frame, version::<R>(self.uses_old_transactions)).expect("a well-formed response"))
     }
 
     pub async fn exchange<R: Request>(&mut self, request: &R) -> Option<R::Response> {
@@ -61,11 +64,15 @@ impl Connection {
     }
 }
 
-fn version<R: Request>() -> i16 {
+fn version<R: Request>(uses_old_transactions: bool) -> i16 {
     match R::API {
         // The last version in which a member gets its id without an error.
         ApiKey::JoinGroup | ApiKey::SyncGroup => 3,
-        ApiKey::InitProducerId => 5,
+        ApiKey::Produce if uses_old_transactions => 11,
+        ApiKey::EndTxn | ApiKey::TxnOffsetCommit if uses_old_transactions => 4,
+        // Later versions are for brokers.
+        ApiKey::AddPartitionsToTxn => 3,
+        ApiKey::InitProducerId | ApiKey::TxnOffsetCommit => 5,
         ApiKey::OffsetCommit | ApiKey::OffsetFetch => 9,
         _ => *R::VERSIONS.end(),
     }

@@ -2,12 +2,13 @@
 //! broker at once from their start, under small limits, and is as strict as Java's.
 
 use super::client::Client;
-use super::consumer::{batches, visible_batches};
+use super::consumer::{EARLIEST_TIMESTAMP, batches, visible_batches};
 use super::producer::NewBatch;
 use super::transactions::{self, Producer};
 use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::random::{one_in, pick};
+use crate::replica_log::Batch;
 use crate::wire::status;
 use corelog::base::{BrokerId, ErrorCode, Offset, Uuid};
 use corelog::peer::before;
@@ -25,14 +26,44 @@ const ABORTED: &[u8] = b"a";
 /// Makes a batch of exactly `max.message.bytes`.
 const VALUE_BYTES_MAX: usize = 2000 - 71;
 const LIMITS: &[i32] = &[1, 300, 2000, 2500, 1 << 20];
-const EARLIEST_TIMESTAMP: i64 = -2;
+const RETENTION_MS: i64 = 600;
+
+/// The pipelined batches that were acknowledged.
+#[derive(Default)]
+pub struct Acknowledged {
+    /// By partition, each with its timestamp.
+    pub batches: [Vec<(Batch, i64)>; PARTITIONS],
+    /// How long each stays at least; `None` is for ever.
+    kept_for_ms: Option<i64>,
+}
+
+impl Acknowledged {
+    /// The batches that retention never removes, with their partitions.
+    pub fn preserved(&self) -> impl Iterator<Item = (usize, Batch)> {
+        let partitions = self.batches.iter().enumerate().filter(|_| self.kept_for_ms.is_none());
+        partitions.flat_map(|(partition, batches)| batches.iter().map(move |(batch, _)| (partition, *batch)))
+    }
+
+    /// The highest log start offset that retention allows now.
+    fn log_start_max(&self, partition: usize) -> i64 {
+        let Some(kept_for_ms) = self.kept_for_ms else { return 0 };
+        let young = self.batches[partition].iter().filter(|(_, at_ms)| clock::now().wall.0 < at_ms + kept_for_ms);
+        young.map(|(batch, _)| batch.offset).min().unwrap_or(i64::MAX)
+    }
+}
 
 pub async fn create(cluster: &Rc<Cluster>) {
     if cluster.features.share_group {
         // First, so that a broker that knows the topic knows this too.
         super::share::configure(cluster).await;
     }
-    let retention = pick(&[("retention.ms", "600"), ("retention.bytes", "3000"), ("retention.ms", "-1")]);
+    let retention_ms = RETENTION_MS.to_string();
+    let (retention, kept_for_ms) = pick(&[
+        (("retention.ms", &*retention_ms), Some(RETENTION_MS)),
+        (("retention.bytes", "3000"), Some(0)),
+        (("retention.ms", "-1"), None),
+    ]);
+    cluster.history.borrow_mut().backlog.kept_for_ms = kept_for_ms;
     let configs = [
         ("max.message.bytes", "2000"),
         ("segment.ms", "300"),
@@ -52,13 +83,18 @@ pub async fn write_pipelined(mut client: Client) {
     while client.next_round(600).await {
         let partition = sim::random(PARTITIONS as u64) as i32;
         let Ok((topic_id, leader)) = client.leader_of(TOPIC, partition).await else { continue };
-        let requests =
-            [(); 3].map(|()| batch(BatchBuilder::new(Offset::ZERO), b"p").request(topic_id, partition, (-1, 700)));
+        let (sent, now) = ([(); 3].map(|()| batch(BatchBuilder::new(Offset::ZERO), b"p")), clock::now().wall);
+        let requests = sent.each_ref().map(|batch| batch.request(topic_id, partition, (-1, 700)));
         let responses = before(clock::mono().plus_ms(1000), client.pipeline(leader, &requests)).await.flatten();
         let mut offsets = Vec::new();
-        for result in responses.iter().flatten().map(|response| &response.responses[0].partition_responses[0]) {
+        for (batch, response) in sent.iter().zip(responses.iter().flatten()) {
+            let result = &response.responses[0].partition_responses[0];
             match status(result.error_code) {
-                Ok(()) => offsets.push(result.base_offset),
+                Ok(()) => {
+                    offsets.push(result.base_offset);
+                    let acknowledged = &mut client.cluster.history.borrow_mut().backlog.batches[partition as usize];
+                    acknowledged.push((batch.stored_at(result.base_offset), now.0));
+                }
                 Err(error) => assert!(client.is_retriable(error), "{TOPIC}-{partition}: {error} for a pipelined batch"),
             }
         }
@@ -167,6 +203,8 @@ fn check(client: &Client, broker: BrokerId, data: &PartitionData, mut offset: i6
     if !client.cluster.is_durable(TOPIC, data.partition_index as usize) {
         return offset;
     }
+    let start_max = client.cluster.history.borrow().backlog.log_start_max(data.partition_index as usize);
+    assert!(data.log_start_offset <= start_max, "{name}: retention has passed offset {start_max} too early");
     let has_bytes = matches!(&data.records, Some(Records::Bytes(bytes)) if !bytes.is_empty());
     assert_eq!(has_bytes, batches(data).next().is_some(), "{name}: only the start of a batch at {offset}");
     for batch in batches(data) {
@@ -175,6 +213,12 @@ fn check(client: &Client, broker: BrokerId, data: &PartitionData, mut offset: i6
             "{name}: a wrong batch for {offset}"
         );
         offset = batch.header().next_offset().0;
+        let (served, history) = (Batch::of(&batch), client.cluster.history.borrow());
+        let mut acknowledged = history.backlog.batches[data.partition_index as usize].iter();
+        assert!(
+            acknowledged.all(|(it, _)| it.offset != served.offset || *it == served),
+            "{name}: {served:?} replaces another"
+        );
         assert!(offset <= data.last_stable_offset, "{name}: {offset} is above the last stable offset");
         count("batches read from a backlog");
     }

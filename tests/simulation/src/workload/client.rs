@@ -37,12 +37,17 @@ const RETRIABLE: &[ErrorCode] = &[
 pub struct Client {
     pub cluster: Rc<Cluster>,
     pub timeout_ms: i32,
+    /// Without it each producer draws a short one.
+    pub transaction_timeout_ms: Option<i32>,
+    /// Speaks the transaction protocol from before KIP-890.
+    pub uses_old_transactions: bool,
     /// Asks no broker with a disk fault for metadata, which may be out of date there.
     avoids_bad_disks: bool,
     connections: BTreeMap<BrokerId, Connection>,
     /// Kept until an error, so a deposed leader goes on getting requests.
     topic: Option<metadata_response::MetadataResponseTopic>,
-    coordinator: Option<BrokerId>,
+    /// By [`Coordinator`].
+    coordinators: [Option<BrokerId>; 2],
 }
 
 #[derive(Clone, Copy)]
@@ -62,8 +67,17 @@ pub enum Coordinator {
 impl Client {
     pub fn new(cluster: &Rc<Cluster>) -> Self {
         let (cluster, timeout_ms) = (cluster.clone(), pick(&[1000, 2000, 5000]));
-        let (avoids_bad_disks, connections, topic, coordinator) = Default::default();
-        Self { cluster, timeout_ms, avoids_bad_disks, connections, topic, coordinator }
+        let (avoids_bad_disks, connections, topic, coordinators) = Default::default();
+        Self {
+            cluster,
+            timeout_ms,
+            avoids_bad_disks,
+            connections,
+            topic,
+            coordinators,
+            transaction_timeout_ms: None,
+            uses_old_transactions: false,
+        }
     }
 
     /// For checks with a deadline, in which at most one broker has a disk fault.
@@ -72,6 +86,8 @@ impl Client {
     }
 
     pub fn history(&self, partition: usize) -> RefMut<'_, PartitionHistory> {
+        // Brings the excuses up to date.
+        drop(self.cluster.metadata());
         RefMut::map(self.cluster.history.borrow_mut(), |history| &mut history.partitions[partition])
     }
 
@@ -102,6 +118,7 @@ impl Client {
             Some(connection) => connection,
             None => Connection::new(net::connect(&address.to_string(), PORT).await.ok()?),
         };
+        connection.uses_old_transactions = self.uses_old_transactions;
         for request in requests {
             connection.send_request(request).await?;
         }
@@ -133,14 +150,14 @@ impl Client {
         kind: Coordinator,
         request: &R,
     ) -> Result<R::Response, ErrorCode> {
-        if let Some(coordinator) = self.coordinator {
+        if let Some(coordinator) = self.coordinators[kind as usize] {
             return self.send(coordinator, request).await;
         }
         let find =
             FindCoordinatorRequest { key_type: kind as i8, coordinator_keys: vec!["any".into()], ..Default::default() };
         let found = self.send_to_any(&find).await?.coordinators.remove(0);
         status(found.error_code)?;
-        self.coordinator = Some(BrokerId(found.node_id));
+        self.coordinators[kind as usize] = Some(BrokerId(found.node_id));
         self.send(BrokerId(found.node_id), request).await
     }
 
@@ -152,9 +169,13 @@ impl Client {
     }
 
     pub async fn route(&mut self, partition: usize) -> Result<Route, ErrorCode> {
-        let topic = match self.topic.take() {
+        self.route_in(TOPIC, partition).await
+    }
+
+    pub async fn route_in(&mut self, name: &str, partition: usize) -> Result<Route, ErrorCode> {
+        let topic = match self.topic.take().filter(|topic| topic.name.as_deref() == Some(name)) {
             Some(topic) => topic,
-            None => self.describe(TOPIC).await?,
+            None => self.describe(name).await?,
         };
         status(topic.error_code)?;
         let state = topic.partitions.iter().find(|p| p.partition_index == partition as i32).expect("all partitions");
@@ -167,6 +188,15 @@ impl Client {
         };
         self.topic = Some(topic);
         Ok(route)
+    }
+
+    /// A deposed leader has not seen the producer's latest batches, so its sequence error is no finding.
+    pub fn produce_status(&self, code: i16, (topic, partition): (&str, usize), route: Route) -> Result<(), ErrorCode> {
+        let is_deposed = || self.cluster.has_newer_leader(topic, partition, route.leader_epoch);
+        match status(code) {
+            Err(ErrorCode::OutOfOrderSequenceNumber) if is_deposed() => Err(ErrorCode::NotLeaderOrFollower),
+            status => status,
+        }
     }
 
     pub fn is_retriable(&self, error: ErrorCode) -> bool {
@@ -190,7 +220,7 @@ impl Client {
     }
 
     pub async fn back_off(&mut self) {
-        (self.topic, self.coordinator) = (None, None);
+        (self.topic, self.coordinators) = Default::default();
         pause(0..pick(&[20, 400, 800])).await;
     }
 }

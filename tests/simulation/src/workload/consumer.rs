@@ -4,8 +4,11 @@ use super::client::{Client, Route};
 use super::{PARTITIONS, TOPIC, TRIMMED_PARTITION, partition_name, producer, transactions};
 use crate::cluster::Cluster;
 use crate::coverage::count;
+use crate::model::marker_of;
+use crate::node::Node;
 use crate::random::{one_in, pick};
 use crate::replica_log::{self, Batch};
+use crate::settings::rack_of;
 use crate::wire::status;
 use corelog::base::{BrokerId, ErrorCode};
 use corelog::protocol::Records;
@@ -18,7 +21,8 @@ use std::rc::Rc;
 
 const SEEKS_MAX: usize = 30;
 
-const LATEST_TIMESTAMP: i64 = -1;
+pub const LATEST_TIMESTAMP: i64 = -1;
+pub const EARLIEST_TIMESTAMP: i64 = -2;
 
 struct Cursor {
     partition: usize,
@@ -29,7 +33,7 @@ struct Cursor {
 /// Reads from leaders and followers, and asks for the end offset.
 pub async fn consume(mut client: Client, partition: usize) {
     let mut cursor = Cursor { partition, offset: 0, read_committed: false };
-    while client.next_round(300).await && client.cluster.is_durable(TOPIC, partition) {
+    while client.next_round(300).await {
         if (client.cluster.store.is_some() || client.cluster.features.moves) && one_in(6) {
             cursor.offset = client.history(partition).deleted_before;
         }
@@ -38,10 +42,21 @@ pub async fn consume(mut client: Client, partition: usize) {
             if one_in(3) {
                 return end_offset(client, partition, route).await.map(drop);
             }
+            if one_in(10) {
+                return look_up_by_time(client, partition, route).await;
+            }
+            if client.cluster.features.racks && one_in(2) {
+                let broker = preferred_replica(client, &cursor, route).await?;
+                return cursor.fetch(client, route, broker).await.map(drop);
+            }
             cursor.fetch(client, route, if one_in(2) { route.any_replica } else { route.leader }).await.map(drop)
         };
         match client.retry(read).await {
             Ok(()) => {}
+            // The log may have been truncated.
+            Err(ErrorCode::OffsetOutOfRange) if !client.cluster.is_durable(TOPIC, partition) => {
+                cursor.offset = client.history(partition).last().map_or(0, |batch| batch.offset);
+            }
             // A replica that lags, or deleted records.
             Err(ErrorCode::OffsetOutOfRange) => {
                 cursor.offset = cursor.offset.max(client.history(partition).deleted_before)
@@ -51,26 +66,77 @@ pub async fn consume(mut client: Client, partition: usize) {
     }
 }
 
-/// ListOffsets never goes back, not even with a new leader (KIP-207).
-async fn end_offset(client: &mut Client, partition: usize, route: Route) -> Result<i64, ErrorCode> {
+/// The replica to which the leader sends a consumer in some rack (KIP-392).
+async fn preferred_replica(client: &mut Client, cursor: &Cursor, route: Route) -> Result<BrokerId, ErrorCode> {
+    let rack = rack_of(route.any_replica);
+    let request = fetch_request(route, cursor.partition, cursor.offset, false);
+    let request = FetchRequest { rack_id: rack.as_str().into(), max_wait_ms: 0, ..request };
+    let response = client.send(route.leader, &request).await?.responses.remove(0).partitions.remove(0);
+    status(response.error_code)?;
+    let preferred = BrokerId(response.preferred_read_replica);
+    if preferred == BrokerId::NONE {
+        return Ok(route.leader);
+    }
+    assert_eq!(rack_of(preferred), rack, "broker {} sends a consumer to another rack", route.leader);
+    count("consumers sent to their rack");
+    Ok(preferred)
+}
+
+/// A look-up by time skips no record that is as young.
+async fn look_up_by_time(client: &mut Client, partition: usize, route: Route) -> Result<(), ErrorCode> {
+    let known = Vec::from_iter(client.history(partition).timestamps.clone());
+    let Some(&(offset, timestamp)) = known.get(sim::random(known.len() as u64) as usize) else { return Ok(()) };
+    let found = list_offset(client, route, partition, timestamp, false).await?;
+    let cluster = &client.cluster;
+    let is_certain = cluster.is_durable(TOPIC, partition)
+        && !cluster.has_lost_files.get()
+        && !cluster.has_newer_leader(TOPIC, partition, route.leader_epoch)
+        && offset >= client.history(partition).deleted_before;
+    assert!(
+        !is_certain || ((0..=offset).contains(&found.offset) && found.timestamp >= timestamp),
+        "{}: offset {offset} has the timestamp {timestamp}, which leads to {found:?}",
+        partition_name(partition)
+    );
+    Ok(())
+}
+
+pub async fn list_offset(
+    client: &mut Client,
+    route: Route,
+    partition: usize,
+    timestamp: i64,
+    read_committed: bool,
+) -> Result<list_offsets_response::ListOffsetsPartitionResponse, ErrorCode> {
     let asked = list_offsets_request::ListOffsetsPartition {
         partition_index: partition as i32,
         current_leader_epoch: route.leader_epoch,
-        timestamp: LATEST_TIMESTAMP,
+        timestamp,
         ..Default::default()
     };
     let topics = vec![list_offsets_request::ListOffsetsTopic { name: TOPIC.into(), partitions: vec![asked] }];
-    let request = ListOffsetsRequest { replica_id: BrokerId::NONE.0, topics, ..Default::default() };
-    let earlier = client.history(partition).highest_watermark(0..=route.leader_epoch);
+    let request = ListOffsetsRequest {
+        replica_id: BrokerId::NONE.0,
+        isolation_level: read_committed.into(),
+        topics,
+        timeout_ms: client.timeout_ms,
+    };
     let response = client.send(route.leader, &request).await?.topics.remove(0).partitions.remove(0);
-    status(response.error_code)?;
+    status(response.error_code).map(|()| response)
+}
+
+/// ListOffsets never goes back, not even with a new leader (KIP-207).
+async fn end_offset(client: &mut Client, partition: usize, route: Route) -> Result<i64, ErrorCode> {
+    let earlier = client.history(partition).highest_watermark(0..=route.leader_epoch);
+    let response = list_offset(client, route, partition, LATEST_TIMESTAMP, false).await?;
     check_watermark(client, partition, route, earlier, response.offset);
     Ok(response.offset)
 }
 
 fn check_watermark(client: &Client, partition: usize, route: Route, earlier: i64, watermark: i64) {
+    let is_excused = route.leader_epoch < client.history(partition).last_lossy_epoch()
+        || (client.cluster.is_standalone() && !client.cluster.is_durable(TOPIC, partition));
     assert!(
-        watermark >= earlier || !client.cluster.is_durable(TOPIC, partition),
+        watermark >= earlier || is_excused,
         "{}: the high watermark went back from {earlier} to {watermark} on broker {}",
         partition_name(partition),
         route.leader
@@ -90,26 +156,29 @@ impl Cursor {
         let (partition, name) = (self.partition, partition_name(self.partition));
         // As in Kafka, a new leader's fetch responses may show a lower high watermark than the old one's.
         let earlier = client.history(partition).highest_watermark(route.leader_epoch..=route.leader_epoch);
-        let mut response = client.send(broker, &self.request(route)).await?.responses.remove(0).partitions.remove(0);
+        let request = fetch_request(route, partition, self.offset, self.read_committed);
+        let mut response = client.send(broker, &request).await?.responses.remove(0).partitions.remove(0);
         status(response.error_code)?;
-        if client.cluster.node(broker).losses.was_damaged(&name) && !self.keep_intact(&mut response, client) {
-            // Batches are sent without being read. The broker checks them when a consumer does not get on.
-            return Err(ErrorCode::KafkaStorageError);
-        }
-        if !client.cluster.is_durable(TOPIC, partition) {
-            return Ok(response);
-        }
+        cut_at_corrupt_batch(&mut response, client.cluster.node(broker), &name)?;
+        let is_durable = client.cluster.is_durable(TOPIC, partition);
         if broker == route.leader {
             check_watermark(client, partition, route, earlier, response.high_watermark);
         }
         assert!(
-            response.log_start_offset <= client.history(partition).deleted_before,
+            !is_durable || response.log_start_offset <= client.history(partition).deleted_before,
             "{name}: broker {broker} deleted too much"
         );
         for view in batches(&response) {
             let batch = Batch::of(&view);
-            assert!(view.check_crc().is_ok(), "{name}: broker {broker} served the corrupt {batch:?}");
-            assert!(batch.offset == self.offset, "{name}: broker {broker} served {batch:?} for {}", self.offset);
+            let is_checked = client.cluster.committed(partition, batch, view.header().leader_epoch().0);
+            // After an excused loss the log may have holes, but only in the place of excused batches.
+            let next = client.history(partition).committed.range(self.offset..).next().map(|(offset, _)| *offset);
+            let skips = if is_durable {
+                batch.offset != self.offset
+            } else {
+                is_checked && next.is_some_and(|it| it < batch.offset)
+            };
+            assert!(!skips, "{name}: broker {broker} served {batch:?} for {}", self.offset);
             assert!(batch.end_offset <= response.high_watermark, "{name}: {batch:?} is above the high watermark");
             count(if broker == route.leader { "batches read from a leader" } else { "batches read from a follower" });
             if client.cluster.store.is_some()
@@ -117,38 +186,45 @@ impl Cursor {
             {
                 count("batches read from the remote tier");
             }
-            client.cluster.committed(partition, batch);
+            client.history(partition).timestamps.insert(batch.offset, view.header().max_timestamp().0);
             self.offset = batch.end_offset;
         }
         Ok(response)
     }
+}
 
-    /// Cuts the response before a corrupt batch. False if that is the first, or the replica skips what only an absent one has.
-    fn keep_intact(&self, response: &mut PartitionData, client: &Client) -> bool {
-        let len: usize = batches(response).take_while(|it| it.check_crc().is_ok()).map(|it| it.size()).sum();
-        let skips = batches(response).next().is_some_and(|first| Batch::of(&first).offset > self.offset);
-        let Some(Records::Bytes(bytes)) = &mut response.records else { return true };
-        let is_corrupt = !bytes.split_off(len).is_empty() && len == 0;
-        !(is_corrupt || (skips && client.cluster.is_durable(TOPIC, self.partition)))
+/// Batches are sent without being read, so a damaged replica can serve a corrupt one. As in Java, the consumer takes the
+/// batches before it and fails at that offset. The broker checks its log when the application tries again and again.
+pub fn cut_at_corrupt_batch(response: &mut PartitionData, broker: &Node, name: &str) -> Result<(), ErrorCode> {
+    if !broker.losses.was_damaged(name) {
+        assert!(
+            batches(response).all(|it| it.check_crc().is_ok()),
+            "{name}: broker {} served a corrupt batch",
+            broker.id
+        );
+        return Ok(());
     }
+    let len: usize = batches(response).take_while(|it| it.check_crc().is_ok()).map(|it| it.size()).sum();
+    let Some(Records::Bytes(bytes)) = &mut response.records else { return Ok(()) };
+    if !bytes.split_off(len).is_empty() && len == 0 { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
+}
 
-    fn request(&self, Route { topic_id, leader_epoch, .. }: Route) -> FetchRequest {
-        let partition = fetch_request::FetchPartition {
-            partition: self.partition as i32,
-            current_leader_epoch: leader_epoch,
-            fetch_offset: self.offset,
-            partition_max_bytes: if one_in(4) { 500 } else { 1 << 20 },
-            ..Default::default()
-        };
-        let topic = fetch_request::FetchTopic { topic_id, partitions: vec![partition].into(), ..Default::default() };
-        let isolation_level = self.read_committed.into();
-        FetchRequest {
-            max_wait_ms: 600,
-            min_bytes: 1,
-            isolation_level,
-            topics: vec![topic].into(),
-            ..Default::default()
-        }
+pub fn fetch_request(route: Route, partition: usize, fetch_offset: i64, read_committed: bool) -> FetchRequest {
+    let partition = fetch_request::FetchPartition {
+        partition: partition as i32,
+        current_leader_epoch: route.leader_epoch,
+        fetch_offset,
+        partition_max_bytes: if one_in(4) { 500 } else { 1 << 20 },
+        ..Default::default()
+    };
+    let partitions = vec![partition].into();
+    let topics = vec![fetch_request::FetchTopic { topic_id: route.topic_id, partitions, ..Default::default() }].into();
+    FetchRequest {
+        max_wait_ms: 600,
+        min_bytes: 1,
+        isolation_level: read_committed.into(),
+        topics,
+        ..Default::default()
     }
 }
 
@@ -162,9 +238,6 @@ pub async fn seek_rapidly(mut client: Client, broker: BrokerId, partition: usize
             offset: pick(&offsets[..=sim::random(offsets.len() as u64) as usize]),
             read_committed: false,
         };
-        if !client.cluster.is_durable(TOPIC, partition) {
-            break;
-        }
         if let Err(error) = cursor.fetch(&mut client, route, broker).await {
             let is_expected = error == ErrorCode::OffsetOutOfRange || client.is_retriable(error);
             assert!(is_expected, "{}: {error} for a seek to {}", partition_name(partition), cursor.offset);
@@ -201,7 +274,12 @@ pub async fn read_damaged_log(cluster: &Rc<Cluster>) {
 pub async fn verify_records(cluster: &Rc<Cluster>) {
     let (mut client, mut visible) = (Client::new(cluster), BTreeSet::new());
     let read_committed = transactions::are_durable(cluster);
-    for partition in (0..PARTITIONS).filter(|partition| cluster.is_durable(TOPIC, *partition)) {
+    for partition in 0..PARTITIONS {
+        if !cluster.is_durable(TOPIC, partition) {
+            verify_unexcused(&mut client, partition).await;
+            continue;
+        }
+        verify_log_start(&mut client, partition).await;
         let name = partition_name(partition);
         let ask = async |client: &mut Client| {
             let route = client.route(partition).await?;
@@ -227,6 +305,36 @@ pub async fn verify_records(cluster: &Rc<Cluster>) {
     }
 }
 
+/// Deleted records do not return.
+async fn verify_log_start(client: &mut Client, partition: usize) {
+    let ask = async |client: &mut Client| {
+        let route = client.route(partition).await?;
+        list_offset(client, route, partition, EARLIEST_TIMESTAMP, false).await.map(|found| (route.leader, found.offset))
+    };
+    let (leader, start) = client.retry(ask).await.expect("the log start offset");
+    let (cluster, history) = (&client.cluster, client.history(partition));
+    let has_checkpoint = !cluster.node(leader).has_had_disk_fault.get() && !cluster.has_lost_files.get();
+    let allowed =
+        history.log_start_min.get(&leader).filter(|_| has_checkpoint).map_or(0, |it| *it)..=history.deleted_before;
+    assert!(allowed.contains(&start), "{} starts at {start}, not in {allowed:?}", partition_name(partition));
+}
+
+/// After an excused loss, the leader serves every batch that the excuse does not name.
+async fn verify_unexcused(client: &mut Client, partition: usize) {
+    let mut cursor = Cursor { partition, offset: client.history(partition).deleted_before, read_committed: false };
+    // A standalone node has no election that names the lost batches.
+    while !client.cluster.is_standalone() {
+        let next = client.history(partition).committed.range(cursor.offset..).next().map(|(offset, _)| *offset);
+        let Some(offset) = next else { return };
+        cursor.offset = offset;
+        let fetch = async |client: &mut Client| {
+            let route = client.route(partition).await?;
+            cursor.fetch(client, route, route.leader).await
+        };
+        client.retry(fetch).await.unwrap_or_else(|error| panic!("{}: {error} at {offset}", partition_name(partition)));
+    }
+}
+
 /// The batches that are neither markers nor aborted.
 pub fn visible_batches(response: &PartitionData) -> Vec<BatchView<'_>> {
     let mut aborted = response.aborted_transactions.clone().unwrap_or_default();
@@ -236,7 +344,9 @@ pub fn visible_batches(response: &PartitionData) -> Vec<BatchView<'_>> {
         let covers =
             |txn: &fetch_response::AbortedTransaction| txn.producer_id == producer_id && txn.first_offset <= offset;
         if batch.header().is_control() {
-            aborted.retain(|txn| !covers(txn));
+            // As in Java, only an abort marker ends an aborted range.
+            let is_abort = marker_of(&batch).is_some_and(|marker| !marker.commit);
+            aborted.retain(|txn| !(is_abort && covers(txn)));
         } else if !aborted.iter().any(covers) {
             visible.push(batch);
         }

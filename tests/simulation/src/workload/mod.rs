@@ -4,10 +4,12 @@ pub mod backlog;
 pub mod balancer;
 mod client;
 mod consumer;
+pub mod exactly_once;
 pub mod group;
+pub mod keyed;
 pub mod moves;
 pub mod mqtt;
-mod offsets;
+pub mod offsets;
 pub mod operator;
 mod producer;
 pub mod reconfiguration;
@@ -16,19 +18,23 @@ pub mod table;
 mod topics;
 mod transactions;
 
-pub use consumer::{batches, read_damaged_log, verify_records};
+pub use client::{Client, Coordinator};
+pub use consumer::{
+    EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, batches, list_offset, read_damaged_log, verify_records, visible_batches,
+};
 pub use offsets::{commit_once, verify_offsets};
 pub use producer::{NewBatch, write_once, write_to};
 
 use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::random::{one_in, pause, pick};
+use crate::settings::rack_of;
 use crate::situation::Situation;
 use crate::wire::status;
-use client::Client;
 use corelog::base::ErrorCode;
 use corelog::protocol::messages::*;
 use corelog::ring::runtime::{Task, spawn};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 pub const TOPIC: &str = "events";
@@ -48,6 +54,11 @@ pub async fn create_topic(cluster: &Rc<Cluster>, situation: Situation) {
     }
     configs.extend(cluster.store.iter().flat_map(|_| crate::tiered::topic_configs()));
     create(cluster, TOPIC, PARTITIONS, &configs).await;
+    for partition in (0..PARTITIONS).filter(|_| cluster.features.racks) {
+        let replicas = cluster.replicas(TOPIC, partition);
+        let racks = BTreeSet::from_iter(replicas.iter().map(|node| rack_of(node.id)));
+        assert_eq!(racks.len(), replicas.len(), "two replicas of {} share a rack", partition_name(partition));
+    }
 }
 
 pub async fn delete_topic(cluster: &Rc<Cluster>) {
@@ -60,7 +71,7 @@ pub async fn delete_topic(cluster: &Rc<Cluster>) {
     }
 }
 
-async fn create(cluster: &Rc<Cluster>, name: &str, partitions: usize, configs: &[(&str, &str)]) {
+pub async fn create(cluster: &Rc<Cluster>, name: &str, partitions: usize, configs: &[(&str, &str)]) {
     tracing::info!("creating {name} with {configs:?}");
     let configs = configs.iter().map(|&(name, value)| create_topics_request::CreatableTopicConfig {
         name: name.into(),
@@ -103,7 +114,14 @@ pub fn start(cluster: &Rc<Cluster>, situation: Situation) -> Vec<(&'static str, 
     clients.extend(one_in(3).then(|| ("deleting records", spawn(delete_records(client())))));
     let operators = if situation == Situation::Recreate { 2 } else { usize::from(one_in(4)) };
     clients.extend((0..operators).map(|_| ("recreating a topic", spawn(topics::recreate(client())))));
-    clients.extend(cluster.features.table.then(|| ("writing a table", spawn(table::write(client())))));
+    if cluster.features.table {
+        clients.push(("writing a table", spawn(table::write(client()))));
+        clients.push(("reading a table", spawn(keyed::consume(client(), table::TOPIC))));
+    }
+    if cluster.features.exactly_once {
+        clients.extend(exactly_once::PROCESSORS.map(|it| ("a processor", spawn(exactly_once::process(client(), it)))));
+        clients.push(("reading the output", spawn(keyed::consume(client(), exactly_once::TOPIC))));
+    }
     if cluster.features.backlog {
         clients.push(("a pipelining producer", spawn(backlog::write_pipelined(client()))));
         clients.push(("an aborting producer", spawn(backlog::write_transactions(client()))));
@@ -119,22 +137,42 @@ pub fn start(cluster: &Rc<Cluster>, situation: Situation) -> Vec<(&'static str, 
 }
 
 async fn delete_records(mut client: Client) {
-    use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
     while client.next_round(4000).await {
-        let Ok(route) = client.route(TRIMMED_PARTITION).await else { continue };
         let Some(last) = client.history(TRIMMED_PARTITION).last() else { continue };
         let offset = pick(&[last.offset, last.end_offset - 1, last.end_offset]);
-        client.history(TRIMMED_PARTITION).deleted_before = last.end_offset;
-        let partitions = vec![DeleteRecordsPartition { partition_index: TRIMMED_PARTITION as i32, offset }];
-        let request = DeleteRecordsRequest {
-            topics: vec![DeleteRecordsTopic { name: TOPIC.into(), partitions }],
-            timeout_ms: 700,
+        let highest = client.history(TRIMMED_PARTITION).deleted_before.max(if offset == last.offset {
+            offset
+        } else {
+            last.end_offset
+        });
+        client.history(TRIMMED_PARTITION).deleted_before = highest;
+        let (cluster, Ok(route)) = (client.cluster.clone(), client.route(TRIMMED_PARTITION).await) else { continue };
+        let interruptions = cluster.node(route.leader).interruptions.get();
+        // As in Kafka, the checkpoint is written after the response.
+        let confirm = async move {
+            pause(3000..3100).await;
+            let leader = cluster.node(route.leader);
+            if leader.is_ready() && leader.interruptions.get() == interruptions {
+                cluster.history.borrow_mut().partitions[TRIMMED_PARTITION].log_start_min.insert(leader.id, offset);
+            }
         };
-        tracing::info!("deleting the records of {} before {offset}", partition_name(TRIMMED_PARTITION));
-        match client.send(route.leader, &request).await.and_then(|r| status(r.topics[0].partitions[0].error_code)) {
-            Ok(()) => count("records deleted"),
+        match delete_before(&mut client, offset).await {
+            Ok(()) => spawn(confirm).detach(),
             Err(_) => client.back_off().await,
         }
         pause(0..1000).await;
     }
+}
+
+/// One DeleteRecords request for the first partition of the main topic.
+pub async fn delete_before(client: &mut Client, offset: i64) -> Result<(), ErrorCode> {
+    use delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+    let route = client.route(TRIMMED_PARTITION).await?;
+    let partitions = vec![DeleteRecordsPartition { partition_index: TRIMMED_PARTITION as i32, offset }];
+    let request =
+        DeleteRecordsRequest { topics: vec![DeleteRecordsTopic { name: TOPIC.into(), partitions }], timeout_ms: 700 };
+    tracing::info!("deleting the records of {} before {offset}", partition_name(TRIMMED_PARTITION));
+    status(client.send(route.leader, &request).await?.topics[0].partitions[0].error_code)?;
+    count("records deleted");
+    Ok(())
 }

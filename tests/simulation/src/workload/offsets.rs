@@ -5,11 +5,13 @@ use super::client::{Client, Coordinator};
 use crate::cluster::Cluster;
 use crate::coverage::count;
 use crate::wire::status;
+use corelog::base::ErrorCode;
 use corelog::protocol::messages::*;
 use corelog::ring::sim;
 use std::rc::Rc;
 
-const PARTITION: usize = 1;
+pub const PARTITION: usize = 1;
+const GROUP_PREFIX: &str = "group-";
 
 pub async fn commit(mut client: Client) {
     while client.next_round(700).await {
@@ -22,20 +24,43 @@ pub async fn commit_once(cluster: Rc<Cluster>) {
     commit_to_new_group(&mut Client::probe(&cluster)).await;
 }
 
+/// The number of the group whose name is somewhere in `bytes`.
+pub fn group_number(bytes: &[u8]) -> Option<u64> {
+    let text = String::from_utf8_lossy(bytes);
+    text.split_once(GROUP_PREFIX)?.1.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+}
+
 async fn commit_to_new_group(client: &mut Client) {
+    let group = format!("{GROUP_PREFIX}{}", sim::random(u64::MAX));
+    let offset = client.history(PARTITION).last().map_or(0, |batch| batch.end_offset);
+    client.retry(async |client| commit_offset(client, &group, offset).await).await.expect("an offset commit");
+    count("offsets committed");
+    client.cluster.history.borrow_mut().offsets.insert(group, offset);
+}
+
+pub async fn commit_offset(client: &mut Client, group: &str, committed_offset: i64) -> Result<(), ErrorCode> {
     use offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-    let group = format!("group-{}", sim::random(u64::MAX));
-    let committed_offset = client.history(PARTITION).last().map_or(0, |batch| batch.end_offset);
     let partition =
         OffsetCommitRequestPartition { partition_index: PARTITION as i32, committed_offset, ..Default::default() };
     let topic = OffsetCommitRequestTopic { name: TOPIC.into(), partitions: vec![partition], ..Default::default() };
-    let request = OffsetCommitRequest { group_id: group.as_str().into(), topics: vec![topic], ..Default::default() };
-    let commit = async |client: &mut Client| {
-        status(client.send_to_coordinator(Coordinator::Group, &request).await?.topics[0].partitions[0].error_code)
+    let request = OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() };
+    status(client.send_to_coordinator(Coordinator::Group, &request).await?.topics[0].partitions[0].error_code)
+}
+
+/// Asks for a stable offset, as a read_committed consumer does.
+pub async fn fetch_offset(client: &mut Client, group: &str, partition: usize) -> Result<Option<i64>, ErrorCode> {
+    use offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+    let topic = OffsetFetchRequestTopics {
+        name: TOPIC.into(),
+        partition_indexes: vec![partition as i32],
+        ..Default::default()
     };
-    client.retry(commit).await.expect("an offset commit");
-    count("offsets committed");
-    client.cluster.history.borrow_mut().offsets.insert(group, committed_offset);
+    let asked = OffsetFetchRequestGroup { group_id: group.into(), topics: Some(vec![topic]), ..Default::default() };
+    let request = OffsetFetchRequest { groups: vec![asked], require_stable: true, ..Default::default() };
+    let group = client.send_to_coordinator(Coordinator::Group, &request).await?.groups.remove(0);
+    status(group.error_code)?;
+    let found = &group.topics[0].partitions[0];
+    status(found.error_code).map(|()| Some(found.committed_offset).filter(|offset| *offset >= 0))
 }
 
 /// Every acknowledged commit is there.
@@ -45,17 +70,7 @@ pub async fn verify_offsets(cluster: &Rc<Cluster>) {
     }
     let (mut client, offsets) = (Client::new(cluster), cluster.history.borrow().offsets.clone());
     for (group, offset) in offsets {
-        let asked = offset_fetch_request::OffsetFetchRequestGroup {
-            group_id: group.as_str().into(),
-            topics: None,
-            ..Default::default()
-        };
-        let request = OffsetFetchRequest { groups: vec![asked], ..Default::default() };
-        let fetch = async |client: &mut Client| {
-            let found = client.send_to_coordinator(Coordinator::Group, &request).await?.groups.remove(0);
-            status(found.error_code).map(|()| found.topics.first().map(|topic| topic.partitions[0].committed_offset))
-        };
-        let found = client.retry(fetch).await;
+        let found = client.retry(async |client| fetch_offset(client, &group, PARTITION).await).await;
         // After a crash a standalone node moves an offset back to the end of a log that has lost records.
         let may_be_lower = cluster.is_standalone() && !cluster.is_durable(TOPIC, PARTITION);
         let is_right = found.is_ok_and(|it| it.is_some_and(|it| it == offset || (may_be_lower && it < offset)));

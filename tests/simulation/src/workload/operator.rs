@@ -41,6 +41,15 @@ pub async fn reassign_some(cluster: &Rc<Cluster>) {
     reassign(cluster, |state| one_in(2).then(|| choose(state))).await;
 }
 
+/// Reassigns the first partition of the main topic.
+pub async fn assign(cluster: &Rc<Cluster>, replicas: &[BrokerId]) {
+    let replicas = Some(replicas.iter().map(|id| id.0).collect());
+    let partitions = vec![ReassignablePartition { partition_index: 0, replicas }];
+    let topics = vec![ReassignableTopic { name: super::TOPIC.into(), partitions }];
+    let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
+    Client::new(cluster).retry(async |client| client.send_to_any(&request).await).await.expect("a reassignment");
+}
+
 async fn reassign(cluster: &Rc<Cluster>, choose: impl Fn(&PartitionRegistration) -> Option<Move>) {
     let image = cluster.metadata().image().clone();
     let topics = image.topics().map(|topic| {

@@ -4,17 +4,21 @@ use super::client::Client;
 use super::{TOPIC, TRIMMED_PARTITION, partition_name};
 use crate::cluster::Cluster;
 use crate::coverage::count;
-use crate::random::one_in;
+use crate::random::{one_in, pick};
 use crate::replica_log::Batch;
 use crate::wire::status;
 use bytes::Bytes;
 use corelog::base::{BrokerId, ErrorCode, Offset, ProducerEpoch, ProducerId, Uuid};
+use corelog::peer::before;
 use corelog::protocol::messages::*;
-use corelog::record::{BatchBuilder, BatchView};
+use corelog::record::header::CRC_FROM;
+use corelog::record::{BatchBuilder, BatchView, Compression, Records, rewrite};
 use corelog::ring::{clock, sim};
 use std::rc::Rc;
 
 pub const TRANSACTIONAL_ID: &str = "transactions";
+/// `max.in.flight.requests.per.connection`, and the number of batches that a broker remembers of a producer.
+const IN_FLIGHT_MAX: usize = 5;
 const ACKS_ALL: i16 = -1;
 
 pub struct NewBatch {
@@ -28,7 +32,16 @@ pub struct NewBatch {
 impl NewBatch {
     pub fn new(mut builder: BatchBuilder) -> Self {
         let (id, records) = (sim::random(u64::MAX), 1 + sim::random(3) as i32);
-        let value = vec![b'x'; sim::random(if one_in(300) { 40_000 } else { 30 }) as usize];
+        let value = vec![
+            b'x';
+            sim::random(if one_in(300) {
+                40_000
+            } else if one_in(8) {
+                500
+            } else {
+                30
+            }) as usize
+        ];
         for _ in 0..records {
             builder.append(clock::now().wall, Some(&id.to_be_bytes()), Some(&value), &[]);
         }
@@ -38,6 +51,27 @@ impl NewBatch {
     /// A batch with the records that `builder` has, and without an id.
     pub fn of(builder: BatchBuilder, transactional_id: &'static str) -> Self {
         Self { id: 0, records: builder.count() as i32, bytes: builder.build(), transactional_id }
+    }
+
+    /// Compresses it with any codec, if the seed has compression.
+    pub fn compressed_for(self, cluster: &Cluster) -> Self {
+        use Compression::{Gzip, Lz4, Snappy, Zstd};
+        if !cluster.features.compression {
+            return self;
+        }
+        // `rewrite` compresses the records with the codec that the attributes name.
+        let (mut labelled, mut compressed) = (self.bytes.to_vec(), Vec::new());
+        labelled[CRC_FROM + 1] |= pick(&[Gzip, Lz4, Snappy, Snappy, Zstd]).id() as u8;
+        let view = BatchView::parse(&labelled).expect("a batch");
+        let records = Vec::from_iter(Records::new(view.body(), self.records).map_while(Result::ok));
+        rewrite::rewrite(&view, &records, None, &mut Vec::new(), &mut compressed).expect("a codec");
+        count("batches compressed");
+        Self { bytes: compressed.into(), ..self }
+    }
+
+    pub fn stored_at(&self, offset: i64) -> Batch {
+        let crc = BatchView::parse(&self.bytes).expect("a batch").header().crc();
+        Batch { offset, end_offset: offset + i64::from(self.records), crc }
     }
 
     pub fn request(&self, topic_id: Uuid, partition: i32, (acks, timeout_ms): (i16, i32)) -> ProduceRequest {
@@ -51,28 +85,35 @@ impl NewBatch {
 }
 
 pub fn id_of(batch: &BatchView<'_>) -> u64 {
-    let record = batch.records().next().and_then(Result::ok).expect("a record");
+    let body = batch.unpacked(1 << 20).expect("a valid batch");
+    let record = Records::new(&body, batch.header().count()).next().and_then(Result::ok).expect("a record");
     u64::from_be_bytes(record.key.and_then(|key| key.try_into().ok()).expect("an id"))
 }
 
-/// acks=all; sends each batch until it is acknowledged.
+/// acks=all; sends each batch until it is acknowledged. Some producers have up to five in flight.
 pub async fn idempotent(mut client: Client, partition: usize, pause_ms_max: u64) {
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let producer = client.retry(async |client| client.send_to_any(&request).await).await.expect("a producer id");
     let (id, mut epoch, mut sequence) = (ProducerId(producer.producer_id), producer.producer_epoch, 0);
-    let mut goes_on = true;
+    let (mut goes_on, pipelines) = (true, partition != TRIMMED_PARTITION && one_in(3));
     // The last batch proves that the healed cluster takes writes.
     while goes_on {
         goes_on = client.next_round(pause_ms_max).await;
-        let batch = NewBatch::new(BatchBuilder::new(Offset::ZERO).producer(id, ProducerEpoch(epoch), sequence));
-        match deliver(&mut client, partition, &batch).await {
-            Ok(()) => sequence += batch.records,
+        // As in Kafka, a broker takes any sequence from a producer that it does not know, so the first batch goes alone.
+        let in_flight = if pipelines && sequence > 0 { pick(&[1, 2, IN_FLIGHT_MAX]) } else { 1 };
+        let batches = Vec::from_iter((0..in_flight).map(|_| {
+            let batch = NewBatch::new(BatchBuilder::new(Offset::ZERO).producer(id, ProducerEpoch(epoch), sequence));
+            sequence += batch.records;
+            batch.compressed_for(&client.cluster)
+        }));
+        match deliver(&mut client, partition, &batches).await {
+            Ok(()) => {}
             Err(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId)
                 if partition == TRIMMED_PARTITION || !client.cluster.is_durable(TOPIC, partition) =>
             {
                 (epoch, sequence) = (epoch + 1, 0);
             }
-            Err(error) => panic!("{}: {error} for sequence {sequence} of producer {id}", partition_name(partition)),
+            Err(error) => panic!("{}: {error} before sequence {sequence} of producer {id}", partition_name(partition)),
         }
     }
 }
@@ -80,7 +121,7 @@ pub async fn idempotent(mut client: Client, partition: usize, pause_ms_max: u64)
 /// acks=1 without retries. Its batches may be lost: they are the tails that deposed leaders must truncate.
 pub async fn leader_only(mut client: Client, partition: usize, pause_ms_max: u64) {
     while client.next_round(pause_ms_max).await {
-        if send(&mut client, partition, &NewBatch::new(BatchBuilder::new(Offset::ZERO)), 1).await.is_err() {
+        if send_new(&mut client, partition, 1).await.is_err() {
             client.back_off().await;
         }
     }
@@ -95,36 +136,51 @@ pub async fn write_to(cluster: &Rc<Cluster>, broker: BrokerId, partition: usize)
 
 /// Returns when one batch has been acknowledged with acks=all. Each attempt has a new one, so none is a duplicate.
 pub async fn write_once(cluster: Rc<Cluster>, partition: usize) {
-    let mut client = Client::probe(&cluster);
-    let attempt = async |client: &mut Client| {
-        send(client, partition, &NewBatch::new(BatchBuilder::new(Offset::ZERO)), ACKS_ALL).await
-    };
-    let stored = client.retry(attempt).await.expect("a write");
-    cluster.committed(partition, stored);
+    Client::probe(&cluster).retry(async |client| send_new(client, partition, ACKS_ALL).await).await.expect("a write");
 }
 
-/// Sends with acks=all and retries.
-pub async fn deliver(client: &mut Client, partition: usize, batch: &NewBatch) -> Result<(), ErrorCode> {
-    let stored = client.retry(async |client| send(client, partition, batch, ACKS_ALL).await).await?;
-    count("batches acknowledged");
-    client.cluster.committed(partition, stored);
+/// Sends with acks=all, and after an error again from the first batch that is not acknowledged.
+pub async fn deliver(client: &mut Client, partition: usize, batches: &[NewBatch]) -> Result<(), ErrorCode> {
+    let mut offsets = Vec::new();
+    client
+        .retry(async |client| send(client, partition, &batches[offsets.len()..], ACKS_ALL, &mut offsets).await)
+        .await?;
+    assert!(
+        offsets.is_sorted_by(|a, b| a < b) || !client.cluster.is_durable(TOPIC, partition),
+        "{}: the batches of one producer got the offsets {offsets:?}",
+        partition_name(partition)
+    );
+    if batches.len() == IN_FLIGHT_MAX {
+        count("windows of five batches acknowledged");
+    }
     Ok(())
 }
 
-async fn send(client: &mut Client, partition: usize, batch: &NewBatch, acks: i16) -> Result<Batch, ErrorCode> {
-    let header = BatchView::parse(&batch.bytes).expect("a batch").header();
-    let route = client.route(partition).await?;
-    let request = batch.request(route.topic_id, partition as i32, (acks, client.timeout_ms * 3 / 4));
-    let response = client.send(route.leader, &request).await?.responses.remove(0).partition_responses.remove(0);
-    match status(response.error_code) {
-        // A deposed leader has not seen the producer's latest batches.
-        Err(ErrorCode::OutOfOrderSequenceNumber)
-            if client.cluster.has_newer_leader(TOPIC, partition, route.leader_epoch) =>
-        {
-            return Err(ErrorCode::NotLeaderOrFollower);
+async fn send_new(client: &mut Client, partition: usize, acks: i16) -> Result<(), ErrorCode> {
+    send(client, partition, &[NewBatch::new(BatchBuilder::new(Offset::ZERO))], acks, &mut Vec::new()).await
+}
+
+/// Has all `batches` in flight at once, and adds the offsets of those before the first error to `offsets`.
+async fn send(
+    client: &mut Client,
+    partition: usize,
+    batches: &[NewBatch],
+    acks: i16,
+    offsets: &mut Vec<i64>,
+) -> Result<(), ErrorCode> {
+    let (route, timeout_ms) = (client.route(partition).await?, client.timeout_ms);
+    let request = |batch: &NewBatch| batch.request(route.topic_id, partition as i32, (acks, timeout_ms * 3 / 4));
+    let requests = Vec::from_iter(batches.iter().map(request));
+    let responses = before(clock::mono().plus_ms(timeout_ms.into()), client.pipeline(route.leader, &requests)).await;
+    tracing::debug!("broker {}: {requests:?} -> {responses:?}", route.leader);
+    for (batch, response) in batches.iter().zip(responses.flatten().ok_or(ErrorCode::NetworkException)?) {
+        let result = &response.responses[0].partition_responses[0];
+        client.produce_status(result.error_code, (TOPIC, partition), route)?;
+        offsets.push(result.base_offset);
+        if acks == ACKS_ALL {
+            count("batches acknowledged");
+            client.cluster.acknowledged(partition, batch.stored_at(result.base_offset), route.leader);
         }
-        status => status?,
     }
-    let offset = response.base_offset;
-    Ok(Batch { offset, end_offset: offset + i64::from(batch.records), crc: header.crc() })
+    Ok(())
 }

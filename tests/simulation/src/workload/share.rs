@@ -1,4 +1,5 @@
 //! A share consumer of the backlog's first partition, with read_committed. It gets no aborted record, and none that it has accepted or rejected.
+//! In the end each record is accepted, rejected or over its delivery limit.
 //! With a dead-letter topic, each record that it has rejected arrives there.
 
 use super::backlog::{self, TOPIC};
@@ -14,11 +15,13 @@ use corelog::protocol::messages::share_fetch_request::{AcknowledgementBatch, Fet
 use corelog::protocol::messages::{ShareFetchRequest, ShareGroupHeartbeatRequest};
 use corelog::protocol::{Records, Str};
 use corelog::record;
+use corelog::ring::clock;
 use corelog::storage::random_uuid;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 const GROUP: &str = "sharing";
+const PARTITION_NAME: &str = "backlog-0";
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
@@ -26,6 +29,27 @@ const DEAD_LETTER_TOPIC: &str = "dlq.sharing";
 
 /// The leader at which each offset was accepted or rejected, and which of the two.
 type Acknowledged = BTreeMap<i64, (BrokerId, i8)>;
+
+/// The default of `group.share.delivery.count.limit`.
+const DELIVERY_LIMIT: i16 = 5;
+
+/// By offset, how often the group may have got each record. An attempt to accept or reject one counts as the limit.
+#[derive(Default)]
+struct Deliveries(BTreeMap<i64, i16>);
+
+impl Deliveries {
+    fn add(&mut self, offsets: impl IntoIterator<Item = i64>, times: i16) {
+        offsets.into_iter().for_each(|offset| *self.0.entry(offset).or_default() += times);
+    }
+
+    /// An acknowledged record that retention has left, and that the group must still get.
+    fn owed(&self, cluster: &Cluster) -> Option<i64> {
+        let start = cluster.brokers().iter().map(|node| replica_log::start(node.machine, PARTITION_NAME)).max();
+        let history = cluster.history.borrow();
+        let mut offsets = history.backlog.batches[0].iter().map(|(batch, _)| batch.offset);
+        offsets.find(|offset| Some(*offset) >= start && self.0.get(offset) < Some(&DELIVERY_LIMIT))
+    }
+}
 
 /// A standalone node formats itself, with `share.version` 1.
 fn has_dead_letters(cluster: &Cluster) -> bool {
@@ -52,12 +76,24 @@ pub async fn configure(cluster: &Rc<Cluster>) {
 
 pub async fn consume(mut client: Client) {
     let (member, mut accepted) = (Str::from(random_uuid().to_string()), BTreeMap::new());
+    let deliveries = &mut Deliveries::default();
     while client.next_round(500).await {
-        if session(&mut client, &member, &mut accepted).await.is_err() {
+        if session(&mut client, &member, &mut accepted, deliveries).await.is_err() {
             client.back_off().await;
         }
     }
     let cluster = client.cluster.clone();
+    let deadline = clock::mono().plus_ms(45_000);
+    while let Some(offset) = deliveries.owed(&cluster)
+        && is_durable(&cluster)
+        && cluster.is_durable("__transaction_state", 0)
+    {
+        assert!(clock::mono() < deadline, "{PARTITION_NAME}: the share group has lost the record at {offset}");
+        if session(&mut client, &member, &mut accepted, deliveries).await.is_err() {
+            client.back_off().await;
+        }
+    }
+    count("share groups drained");
     accepted.retain(|_, (_, kind)| *kind == REJECT && has_dead_letters(&cluster));
     while !accepted.is_empty() && is_durable(&cluster) && cluster.is_durable(DEAD_LETTER_TOPIC, 0) {
         for offset in dead_letters(&cluster) {
@@ -66,7 +102,7 @@ pub async fn consume(mut client: Client) {
             }
         }
         // A new leader loads the share partition at its first fetch.
-        if !accepted.is_empty() && session(&mut client, &member, &mut Acknowledged::new()).await.is_err() {
+        if !accepted.is_empty() && session(&mut client, &member, &mut Acknowledged::new(), deliveries).await.is_err() {
             client.back_off().await;
         }
     }
@@ -98,7 +134,12 @@ async fn join(client: &mut Client, member: &Str) -> Result<(Uuid, BrokerId), Err
     client.leader_of(TOPIC, 0).await
 }
 
-async fn session(client: &mut Client, member: &Str, accepted: &mut Acknowledged) -> Result<(), ErrorCode> {
+async fn session(
+    client: &mut Client,
+    member: &Str,
+    accepted: &mut Acknowledged,
+    deliveries: &mut Deliveries,
+) -> Result<(), ErrorCode> {
     let ((topic_id, leader), mut held) = (join(client, member).await?, Vec::new());
     for share_session_epoch in 0..6 {
         let kind = pick(&[ACCEPT, ACCEPT, RELEASE, REJECT]);
@@ -119,8 +160,16 @@ async fn session(client: &mut Client, member: &Str, accepted: &mut Acknowledged)
             topics: vec![FetchTopic { topic_id, partitions }],
             ..Default::default()
         };
-        let (response, acknowledged) = (client.send(leader, &request).await?, std::mem::take(&mut held));
+        deliveries.add(held.iter().copied().filter(|_| kind != RELEASE), DELIVERY_LIMIT);
+        let (response, acknowledged) = (client.send(leader, &request).await, std::mem::take(&mut held));
+        if matches!(response, Err(ErrorCode::NetworkException)) {
+            // The lost response may have had any record, also one that arrives while the request waits.
+            let log = replica_log::read(client.cluster.node(leader).machine, PARTITION_NAME);
+            deliveries.add(0..log.last().map_or(0, |(batch, _)| batch.end_offset) + 10, 1);
+        }
+        let response = response?;
         let Some(data) = response.responses.first().and_then(|topic| topic.partitions.first()) else { continue };
+        deliveries.add(data.acquired_records.iter().flat_map(|range| range.first_offset..=range.last_offset), 1);
         status(data.error_code).and(status(data.acknowledge_error_code))?;
         accepted.extend(acknowledged.into_iter().filter(|_| kind != RELEASE).map(|offset| (offset, (leader, kind))));
         held.extend(data.acquired_records.iter().flat_map(|range| range.first_offset..=range.last_offset));

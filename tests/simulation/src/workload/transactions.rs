@@ -43,7 +43,7 @@ pub async fn produce(mut client: Client) {
 pub async fn init(client: &mut Client, transactional_id: &str) -> Result<Producer, ErrorCode> {
     let request = InitProducerIdRequest {
         transactional_id: Some(transactional_id.into()),
-        transaction_timeout_ms: pick(&[2000, 10_000]),
+        transaction_timeout_ms: client.transaction_timeout_ms.unwrap_or_else(|| pick(&[2000, 10_000])),
         ..Default::default()
     };
     let response =
@@ -63,7 +63,7 @@ async fn run(
     for partition in partitions() {
         let batch = NewBatch::new(BatchBuilder::new(Offset::ZERO).producer(id, epoch, 0).transactional());
         transaction.batches.push(batch.id);
-        deliver(client, partition, &batch).await?;
+        deliver(client, partition, &[batch]).await?;
     }
     let committed = !one_in(3);
     transaction.outcome = if committed { Outcome::Unknown } else { Outcome::Aborted };
