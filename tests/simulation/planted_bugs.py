@@ -1,0 +1,309 @@
+#!/usr/bin/env python3
+"""Plants bugs in a copy of the sources, and requires the cluster simulation to find each within CI's seeds.
+
+All bugs go into one build, and an environment variable switches one on. Other arguments are passed to the simulation.
+"""
+
+import argparse
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).resolve().parents[2]
+COPY = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "planted-cluster-bugs"
+
+
+class Bug(NamedTuple):
+    name: str
+    situation: str  # the one that finds it soonest
+    file: str  # below src/
+    right: str  # an expression that the file has exactly once, apart from its tests
+    wrong: str
+
+
+BUGS = [
+    # Repair and recovery
+    Bug(
+        "a repair does not wait for an absent replica",
+        "repair-wait",
+        "server/src/shard/repair/decisions.rs",
+        "Some(Obstacle::AbsentReplica)",
+        "None",
+    ),
+    Bug(
+        "consumers skip a hole that a repair may fill",
+        "repair-wait",
+        "server/src/partition/integrity.rs",
+        "is_refused()",
+        "is_refused() && matches!(reader, Reader::Replica { .. })",
+    ),
+    Bug(
+        "recovery does not sync a rebuilt transaction index",
+        "file-damage",
+        "log/src/recovery/txn_rebuild.rs",
+        "fs::write_atomic(&path, &txn_index::encode(&aborted))",
+        "fs::write_replacing(&path, &txn_index::encode(&aborted))",
+    ),
+    Bug(
+        "a lost first segment passes for compaction",
+        "file-damage",
+        "log/src/recovery/loss.rs",
+        "knows_start()",
+        "knows_start() && !config.compact",
+    ),
+    # Evidence for a removal
+    Bug(
+        "a truncation forgets an unclean election",
+        "unclean-election",
+        "server/src/partition/follower.rs",
+        "!self.may_have_only_copy(since)",
+        "true",
+    ),
+    Bug(
+        "a stray log goes one offset early",
+        "unclean-election",
+        "log/src/removal/stray_evidence.rs",
+        "replica.log_start >= end",
+        "replica.log_start.plus(1) >= end",
+    ),
+    Bug(
+        "a stray log stays after its records were deleted",
+        "unclean-election",
+        "log/src/removal/stray_evidence.rs",
+        "Reason::BelowLogStart(replica.log_start)",
+        "return None",
+    ),
+    # Retention
+    Bug(
+        "retention by size takes one segment more",
+        "retention",
+        "log/src/removal/retention.rs",
+        "excess >= size.max(1)",
+        "excess > 0",
+    ),
+    Bug(
+        "retention by time is late",
+        "retention",
+        "log/src/removal/retention.rs",
+        "now.wall.0.saturating_sub(age.0) > limit",
+        "now.wall.0.saturating_sub(age.0) / 2 > limit",
+    ),
+    Bug(
+        "retention trusts the time index",
+        "retention",
+        "log/src/removal/retention.rs",
+        "SegmentTime::confirm(&self.dir, base, size)",
+        "Ok(indexed)",
+    ),
+    Bug(
+        "the remote tier expires early",
+        "retention",
+        "server/src/shard/remote/scan.rs",
+        "now.0.saturating_sub(config.retention_ms)",
+        "now.0.saturating_sub(config.retention_ms / 2)",
+    ),
+    Bug(
+        "deleted records return after a restart",
+        "retention",
+        "log/src/recovery/loss.rs",
+        "return known.log_start",
+        "return Offset::ZERO",
+    ),
+    # Compaction
+    Bug(
+        "tombstones expire at once",
+        "compaction",
+        "log/src/cleaner/filter.rs",
+        "self.now.0.saturating_add(self.delete_retention_ms)",
+        "self.now.0",
+    ),
+    Bug(
+        "tombstones are not held for an absent replica",
+        "long-absence",
+        "server/src/shard/maintenance/tombstones.rs",
+        "out_of_sync(&shard.borrow_image(), id).next().is_some()",
+        "false",
+    ),
+    Bug(
+        "tombstones are held for ever",
+        "long-absence",
+        "log/src/cleaner/expiry.rs",
+        "overdue_ms < self.hold.ms",
+        "self.hold.ms > 0",
+    ),
+    Bug(
+        "a replica that missed tombstones does not warn",
+        "long-absence",
+        "server/src/shard/maintenance/tombstones.rs",
+        "log.gaps().may_differ",
+        "false",
+    ),
+    Bug(
+        "a commit marker goes before its records",
+        "compaction",
+        "log/src/cleaner/transactions.rs",
+        "!self.committed.remove(&producer)",
+        "true",
+    ),
+    # Producers and transactions
+    Bug(
+        "only four batches count as duplicates",
+        "mixed",
+        "log/src/producers/checks.rs",
+        "entry.batches.iter().find(same)",
+        "entry.batches.iter().rev().take(4).find(same)",
+    ),
+    Bug(
+        "a gap in the sequences is accepted",
+        "mixed",
+        "log/src/producers/checks.rs",
+        "entry.epoch.0 == -1",
+        "entry.epoch.0 == -1 || incoming > last",
+    ),
+    Bug(
+        "a zombie can commit",
+        "mixed",
+        "coordinator/src/transaction/end.rs",
+        "metadata.epoch != end.epoch",
+        "false",
+    ),
+    Bug(
+        "aborted offsets count",
+        "mixed",
+        "coordinator/src/group/offsets/transactions.rs",
+        "end.marker.commit",
+        "true",
+    ),
+    Bug(
+        "the last stable offset follows the newest transaction",
+        "mixed",
+        "log/src/producers.rs",
+        "open.into_iter().chain(ended).min()",
+        "self.open.keys().next_back().into_iter().chain(ended).min()",
+    ),
+    # Groups and look-ups
+    Bug(
+        "a share group drops a record at its second release",
+        "mixed",
+        "coordinator/src/share_partition/transition.rs",
+        "delivery_count >= limits.delivery_count_max",
+        "delivery_count >= 2",
+    ),
+    Bug(
+        "the offsets of a subscribed topic expire",
+        "offset-expiry",
+        "coordinator/src/group/offsets/expiry.rs",
+        "is_read(topic)",
+        "false",
+    ),
+    Bug(
+        "a look-up by time skips an equal timestamp",
+        "retention",
+        "log/src/reading/timestamp.rs",
+        "segment.max().await?.timestamp < timestamp",
+        "segment.max().await?.timestamp <= timestamp",
+    ),
+    Bug(
+        "a consumer is sent to any rack",
+        "mixed",
+        "server/src/api/data/fetch/plan.rs",
+        "broker.rack.as_deref() == Some(rack)",
+        "broker.rack.is_some()",
+    ),
+    # Rare timing
+    Bug(
+        "a torn journal commit is replayed",
+        "power-cuts",
+        "log/src/journal/commit.rs",
+        "crc32c::crc32c(&commit[CHECKSUMMED_FROM..]) == self.crc",
+        "true",
+    ),
+    Bug(
+        "one witness proves a crash",
+        "refused-port",
+        "cluster/src/controller/brokers/crashes.rs",
+        "others().count().min(WITNESSES_MIN)",
+        "1",
+    ),
+    Bug(
+        "an ISR change ignores broker epochs",
+        "late-isr-change",
+        "cluster/src/controller/partitions/alter_partition.rs",
+        "[ANY_EPOCH, broker.epoch].contains(&epoch)",
+        "true",
+    ),
+    Bug(
+        "a reassignment ends with its first new replica",
+        "slow-reassignment",
+        "cluster/src/controller/partitions/change.rs",
+        "contains_all(&isr, awaited)",
+        "awaited.is_empty() || awaited.iter().any(|id| isr.contains(id))",
+    ),
+]
+
+
+def planted_sources() -> dict[str, str]:
+    """The changed files, by their paths from the root."""
+    sources: dict[str, str] = {}
+    for bug in BUGS:
+        path = f"src/{bug.file}"
+        text = sources.get(path) or (ROOT / path).read_text()
+        if text.partition("\nmod tests {")[0].count(bug.right) != 1:
+            sys.exit(f"cannot plant '{bug.name}': {path} must contain `{bug.right}` exactly once")
+        is_on = f'std::env::var("PLANTED").is_ok_and(|name| name == "{bug.name}")'
+        switch = f"static ON: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {is_on});"
+        sources[path] = text.replace(bug.right, f"({{ {switch} if *ON {{ {bug.wrong} }} else {{ {bug.right} }} }})", 1)
+    return sources
+
+
+def build() -> Path:
+    planted = planted_sources()
+    listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    for name in subprocess.check_output(listing, cwd=ROOT, text=True).split("\0"):
+        if (ROOT / name).is_file():
+            content, copy = planted[name].encode() if name in planted else (ROOT / name).read_bytes(), COPY / name
+            # An unchanged file keeps its time, so a second run compiles little.
+            if not copy.exists() or copy.read_bytes() != content:
+                copy.parent.mkdir(parents=True, exist_ok=True)
+                copy.write_bytes(content)
+    subprocess.run(["cargo", "build", "--release", "-p", "simulation", "--target-dir", "target"], cwd=COPY, check=True)
+    return COPY / "target/release/simulation"
+
+
+def simulate(program: Path, arguments: list[str], planted: str) -> subprocess.CompletedProcess[str]:
+    environment = {**os.environ, "PLANTED": planted}
+    return subprocess.run([program, *arguments], env=environment, capture_output=True, text=True, check=False)
+
+
+def is_found(program: Path, bug: Bug, arguments: list[str]) -> bool:
+    output = simulate(program, ["--failures", "1", *arguments], bug.name).stdout
+    failure = re.search(r"^FAILED: simulation (.*) --log info\n.*\n(.*)", output, re.MULTILINE)
+    if not failure:
+        print(f"MISSED: {bug.name}", flush=True)
+        return False
+    if simulate(program, failure[1].split(), "").returncode != 0:
+        print(f"UNDECIDED: {bug.name}: {failure[1]} also fails without it", flush=True)
+        return False
+    print(f"{bug.name}: {failure[1]}: {failure[2][:120]}", flush=True)
+    return True
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
+    parser.add_argument("--aimed", action="store_true", help="run each bug only in the situation that should find it")
+    parser.add_argument("--only", default="", metavar="REGEX", help="select bugs by their names")
+    parser.add_argument("--program", type=Path, help="a simulation that was already built with the bugs")
+    options, arguments = parser.parse_known_args()
+    program, bugs = options.program or build(), [bug for bug in BUGS if re.search(options.only, bug.name)]
+    found = 0
+    for bug in bugs:
+        found += is_found(program, bug, [*arguments, "--situation", bug.situation] if options.aimed else arguments)
+    print(f"found {found} of {len(bugs)} bugs")
+    return int(found < len(bugs))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
