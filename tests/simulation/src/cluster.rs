@@ -40,8 +40,6 @@ pub struct Cluster {
     pub has_swapped_addresses: Cell<bool>,
     /// A restart in place has waited in vain for the controller to record it.
     pub has_unannounced_restart: Cell<bool>,
-    /// Look-ups by time trust the index, as in Kafka.
-    pub has_wrong_time_index: Cell<bool>,
     /// Of the tiered topic, if this seed has one.
     pub store: Option<MemoryStore>,
     /// More metadata was committed.
@@ -73,7 +71,6 @@ impl Cluster {
             store,
             changed,
             metadata: RefCell::new(Metadata::new(features)),
-            has_wrong_time_index: Cell::new(false),
         })
     }
 

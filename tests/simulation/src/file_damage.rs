@@ -57,12 +57,9 @@ impl FileDamage {
     }
 
     /// Damages the log `name` of a stopped broker.
-    pub fn apply(self, cluster: &Cluster, node: &Node, name: &str) {
+    pub fn apply(self, node: &Node, name: &str) {
         tracing::info!("FAULT {self:?}, {name} of broker {}", node.id);
         node.has_had_disk_fault.set(true);
-        if matches!(self, Self::TimeIndexesPadded | Self::TimeIndexesBackdated) {
-            cluster.has_wrong_time_index.set(true);
-        }
         node.machine.with_disk(|| self.change_files(name)).expect("a healthy disk");
         count(if Self::OF_INDEXES.contains(&self) { "indexes damaged" } else { "checkpoints damaged" });
     }
@@ -125,6 +122,6 @@ pub fn damage_indexes(cluster: &Cluster, node: &Node) {
     // The indexes are the only evidence that a compacted segment was cut, so a seed does not lose both.
     if !logs.is_empty() && !is_full && !cluster.has_lost_files.replace(true) {
         let damage = pick(&FileDamage::OF_INDEXES);
-        logs.iter().filter(|_| !one_in(3)).for_each(|(name, _)| damage.apply(cluster, node, name));
+        logs.iter().filter(|_| !one_in(3)).for_each(|(name, _)| damage.apply(node, name));
     }
 }

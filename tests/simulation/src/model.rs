@@ -50,6 +50,8 @@ pub struct Model {
     pub delete_retention_ms: Option<i64>,
     /// The highest log start offset that retention and DeleteRecords allow.
     pub log_start_max: i64,
+    /// The aborted writes whose marker a replica has lost together with its transaction index. As in Kafka, it serves them.
+    pub lost_aborts: BTreeSet<u64>,
 }
 
 /// A record of a model, as a log or a response has it.
@@ -125,7 +127,7 @@ impl Model {
             return Err(format!("the log starts at {}, after {}", response.log_start_offset, self.log_start_max));
         }
         let visible = Vec::from_iter(visible_batches(response).iter().flat_map(records_of));
-        for record in &visible {
+        for record in visible.iter().filter(|record| !self.lost_aborts.contains(&record.id)) {
             let write = self.writes.iter().find(|write| write.id == record.id).ok_or("a record that nobody sent")?;
             if !write.may_be_visible() || write.offset.is_some_and(|offset| offset != record.offset) {
                 return Err(format!("read_committed gets {write:?} at offset {}", record.offset));
@@ -202,4 +204,18 @@ impl Table {
 pub fn stored_records(machine: Machine, partition: &str) -> Vec<StoredRecord> {
     let bytes = replica_log::bytes(machine, partition);
     record::batches(&bytes).map_while(Result::ok).flat_map(|batch| records_of(&batch)).collect()
+}
+
+/// The ids of the writes that a replica's markers at `offsets` abort.
+pub fn aborted_by(machine: Machine, partition: &str, offsets: &std::ops::Range<i64>) -> Vec<u64> {
+    let (mut open, mut aborted) = (BTreeMap::<i64, Vec<u64>>::new(), Vec::new());
+    for batch in record::batches(&replica_log::bytes(machine, partition)).map_while(Result::ok) {
+        let ids = open.entry(batch.header().producer_id().0).or_default();
+        match marker_of(&batch) {
+            Some(marker) if !marker.commit && offsets.contains(&batch.header().base_offset().0) => aborted.append(ids),
+            Some(_) => ids.clear(),
+            None => ids.extend(records_of(&batch).iter().map(|record| record.id)),
+        }
+    }
+    aborted
 }

@@ -229,6 +229,8 @@ impl Node {
     }
 
     pub fn rebuild_replica(&self, topic: &str) {
+        // The replica is reported as lost meanwhile.
+        self.has_had_disk_fault.set(true);
         self.broker_shard().expect("a running broker").rebuild_replica(TopicPartition::new(topic, 0));
     }
 

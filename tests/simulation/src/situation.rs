@@ -53,6 +53,8 @@ pub enum Situation {
     FileDamage,
     /// Drill: old segments are removed under a running broker.
     VanishedFiles,
+    /// Drill: only their indexes are removed.
+    VanishedIndexes,
     /// Drill: two replicas lose the same records while the third is away.
     RepairWait,
     /// Drill: a replica of a compacted topic is away for days.
@@ -75,6 +77,7 @@ pub enum Situation {
 const DRILLS: &[(Situation, usize, usize)] = &[
     (Situation::FileDamage, 8, 10),
     (Situation::VanishedFiles, 2, 2),
+    (Situation::VanishedIndexes, 0, 0),
     (Situation::RepairWait, 2, 0),
     (Situation::LongAbsence, 6, 0),
     (Situation::UncleanElection, 3, 0),

@@ -124,6 +124,7 @@ async fn as_last_copy(drill: &Drill) {
         }
     };
     step("catching up", first_fetch).await;
+    let epoch = drill.state().expect("the topic").leader_epoch;
     drill.model().set_state(end..i64::MAX, State::Unknown);
     for node in others(drill, absent) {
         drill.stop(node, Some(Crash::Kill)).await;
@@ -131,7 +132,8 @@ async fn as_last_copy(drill: &Drill) {
     }
     preservation::check(&drill.cluster);
     others(drill, absent).into_iter().for_each(|node| drill.cluster.start_again(node));
-    eventually(|| ensure(drill.leads(absent), || format!("the last copy is not elected: {:?}", drill.state()))).await;
+    let is_elected = || drill.state().is_some_and(|state| state.leader_epoch > epoch) && drill.is_in_isr(absent);
+    eventually(|| ensure(is_elected(), || format!("the last copy is not elected: {:?}", drill.state()))).await;
     drill.wait_until_in_sync().await;
     // Stray logs are compared meanwhile.
     pause(3000..4000).await;

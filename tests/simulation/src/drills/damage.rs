@@ -1,10 +1,10 @@
 //! Damage to one replica costs at most the records that it destroys, and never spreads to the others.
 
 use super::retention::{expire_by_time, write_over_two_days};
-use super::{Drill, NAME, choose_stop};
+use super::{Drill, NAME, SEGMENT_FILES, choose_stop};
 use crate::coverage::count;
 use crate::file_damage::{FileDamage, edit};
-use crate::model::State;
+use crate::model::{State, aborted_by};
 use crate::node::Node;
 use crate::random::{millis, one_in, pause, pick, sample};
 use crate::replica_log::{self, intact_batches};
@@ -21,7 +21,6 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 const LEADER_EPOCH_AT: usize = 12;
-const SEGMENT_FILES: [&str; 4] = ["log", "index", "timeindex", "txnindex"];
 
 type Segment = (Range<i64>, PathBuf);
 
@@ -41,6 +40,9 @@ fn destroy(drill: &Drill, node: &Node, offsets: Range<i64>, fault: impl FnOnce()
 }
 
 fn remove_segment(drill: &Drill, node: &Node, (offsets, path): &Segment, extensions: &[&str]) {
+    if extensions.contains(&"txnindex") {
+        drill.model().lost_aborts.extend(aborted_by(node.machine, NAME, offsets));
+    }
     destroy(drill, node, offsets.clone(), || {
         extensions.iter().try_for_each(|extension| fs::remove_file(&path.with_extension(extension)))?;
         fs::sync_dir(path.parent().expect("the log's directory"))
@@ -75,7 +77,7 @@ fn raise_leader_epochs(node: &Node) {
 }
 
 pub(super) async fn while_stopped(drill: &Drill) {
-    let (cluster, is_alone) = (&drill.cluster, drill.cluster.is_standalone());
+    let is_alone = drill.cluster.is_standalone();
     drill.create(one_in(if is_alone { 4 } else { 2 })).await;
     let young_from = write_over_two_days(drill).await;
     pause(0..2500).await;
@@ -94,20 +96,20 @@ pub(super) async fn while_stopped(drill: &Drill) {
         1 | 2 if !is_alone || (crash.is_none() && !drill.is_compacted()) => {
             flip_bit(drill, victim);
             if is_alone || one_in(2) {
-                FileDamage::IndexesRemoved.apply(cluster, victim, NAME);
+                FileDamage::IndexesRemoved.apply(victim, NAME);
             }
         }
-        3 if is_alone => FileDamage::IndexesRemoved.apply(cluster, victim, NAME),
+        3 if is_alone => FileDamage::IndexesRemoved.apply(victim, NAME),
         _ => match FileDamage::choose() {
             // After a crash this looks like DeleteRecords.
             FileDamage::LogStartRaised if crash.is_some() => {}
             // The only copy is then kept as a stray log, and not served.
             FileDamage::LogStartBeyondEnd if crash.is_some() && is_alone => {
-                FileDamage::LogStartBeyondEnd.apply(cluster, victim, NAME);
+                FileDamage::LogStartBeyondEnd.apply(victim, NAME);
                 drill.start(victim).await;
                 return pause(3000..4000).await;
             }
-            damage => damage.apply(cluster, victim, NAME),
+            damage => damage.apply(victim, NAME),
         },
     }
     drill.start(victim).await;
@@ -130,12 +132,17 @@ async fn finish(drill: &Drill, victim: &Node, young_from: i64) {
     if victim.losses.was_damaged(NAME) {
         drill.rebuild_if_warned(victim).await;
         step("reading the damaged replica", drill.read(victim)).await;
+        // The reader has passed the hole, so it is repaired.
+        drill.model().lost_aborts.clear();
         drill.wait_until_in_sync().await;
         drill.rebuild_if_warned(victim).await;
     }
     drill.verify().await;
     if drill.is_compacted() {
         drill.check_compaction_finishes().await;
+    } else if drill.cluster.is_standalone() && victim.losses.was_damaged(NAME) {
+        // As in Kafka, a segment that recovery has emptied is as old as its file.
+        expire_by_time(drill, write_over_two_days(drill).await).await;
     } else {
         expire_by_time(drill, young_from).await;
     }
@@ -143,7 +150,7 @@ async fn finish(drill: &Drill, victim: &Node, young_from: i64) {
 }
 
 /// A cleaning job removes the files of old segments under a running broker.
-pub(super) async fn while_running(drill: &Drill) {
+pub(super) async fn while_running(drill: &Drill, extensions: &[&str]) {
     drill.create(!drill.cluster.is_standalone() && one_in(3)).await;
     let young_from = write_over_two_days(drill).await;
     let victim = pick(&drill.replicas());
@@ -153,9 +160,8 @@ pub(super) async fn while_running(drill: &Drill) {
         drill.make_leader(pick(&drill.replicas())).await;
     }
     pause(500..1500).await;
-    let files = pick(&[&SEGMENT_FILES[..], &SEGMENT_FILES[..], &SEGMENT_FILES[..1], &SEGMENT_FILES[1..3]]);
     let old = closed_segments(victim).into_iter().filter(|(offsets, _)| offsets.end <= young_from);
-    old.skip(pick(&[0, 0, 1])).take(2).for_each(|segment| remove_segment(drill, victim, &segment, files));
+    old.skip(pick(&[0, 0, 1])).take(2).for_each(|segment| remove_segment(drill, victim, &segment, extensions));
     count("segments removed under a running broker");
     if drill.is_compacted() {
         // The cleaner finds the loss even if readers still have the files open.

@@ -28,6 +28,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const NAME: &str = "events-0";
+const SEGMENT_FILES: [&str; 4] = ["log", "index", "timeindex", "txnindex"];
 const HOUR: Duration = Duration::from_secs(3600);
 const DELETE_RETENTION_MS: i64 = 12 * HOUR.as_millis() as i64;
 
@@ -35,7 +36,8 @@ pub async fn run(cluster: &Rc<Cluster>, situation: Situation) {
     let drill = &Drill { cluster: cluster.clone() };
     match situation {
         Situation::FileDamage => damage::while_stopped(drill).await,
-        Situation::VanishedFiles => damage::while_running(drill).await,
+        Situation::VanishedFiles => damage::while_running(drill, &SEGMENT_FILES[..pick(&[1, 4, 4])]).await,
+        Situation::VanishedIndexes => damage::while_running(drill, &["index", "timeindex"]).await,
         Situation::RepairWait => damage::with_absent_replica(drill).await,
         Situation::LongAbsence => absence::run(drill).await,
         Situation::UncleanElection => elections::unclean(drill).await,

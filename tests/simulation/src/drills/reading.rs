@@ -60,9 +60,7 @@ impl Drill {
                 eventually(|| check().map_err(|why| format!("{NAME} on broker {}: {why}", node.id))).await;
             }
         }
-        if !self.cluster.has_wrong_time_index.get() {
-            self.look_up_by_time().await;
-        }
+        self.look_up_by_time().await;
     }
 
     /// Timestamps rise with the offsets, so a record's timestamp leads to it, or to a record of the same millisecond.

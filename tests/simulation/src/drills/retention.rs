@@ -17,11 +17,7 @@ pub(super) async fn run(drill: &Drill) {
         let leader = drill.replicas()[0];
         drill.stop(leader, choose_stop()).await;
         if one_in(2) {
-            pick(&[FileDamage::TimeIndexesPadded, FileDamage::TimeIndexesBackdated]).apply(
-                &drill.cluster,
-                leader,
-                NAME,
-            );
+            pick(&[FileDamage::TimeIndexesPadded, FileDamage::TimeIndexesBackdated]).apply(leader, NAME);
         }
         drill.start(leader).await;
         drill.make_leader(leader).await;
