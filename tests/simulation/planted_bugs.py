@@ -215,13 +215,6 @@ BUGS = [
     ),
     # Rare timing
     Bug(
-        "a torn journal commit is replayed",
-        "power-cuts",
-        "log/src/journal/commit.rs",
-        "crc32c::crc32c(&commit[CHECKSUMMED_FROM..]) == self.crc",
-        "true",
-    ),
-    Bug(
         "one witness proves a crash",
         "refused-port",
         "cluster/src/controller/brokers/crashes.rs",

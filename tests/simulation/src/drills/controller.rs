@@ -2,7 +2,6 @@
 
 use super::{Drill, NAME, ensure};
 use crate::coverage::count;
-use crate::disks;
 use crate::node::Node;
 use crate::random::{millis, pause, pick, sample};
 use crate::scenario::eventually;
@@ -31,7 +30,8 @@ pub(super) async fn refused_port(drill: &Drill) {
     count("ports that refused one peer");
 }
 
-/// The leader's request to add a follower to the ISR arrives after that follower has returned with an empty disk (KIP-903).
+/// The leader's request to add a follower to the ISR arrives after that follower has restarted, and so may have lost
+/// records (KIP-903). It keeps its disk: a new one would raise the partition epoch, which refuses the request too.
 pub(super) async fn late_isr_change(drill: &Drill) {
     const DELAY: Duration = Duration::from_secs(4);
     drill.create(false).await;
@@ -46,10 +46,13 @@ pub(super) async fn late_isr_change(drill: &Drill) {
     pause(600..1500).await;
     leader.machine.refuse(follower.machine, UNTIL_LIFTED);
     drill.stop(follower, None).await;
-    disks::replace(follower, &follower.voters);
     drill.cluster.start_again(follower);
     while sim::elapsed() < end {
-        assert!(!drill.is_in_isr(follower), "{NAME}: broker {} joined the ISR with an empty disk", follower.id);
+        assert!(
+            !drill.is_in_isr(follower),
+            "{NAME}: broker {} joined the ISR without a fetch since its start",
+            follower.id
+        );
         pause(10..20).await;
     }
     leader.machine.refuse(follower.machine, Duration::ZERO);

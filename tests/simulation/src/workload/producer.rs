@@ -106,6 +106,12 @@ pub async fn idempotent(mut client: Client, partition: usize, pause_ms_max: u64)
             sequence += batch.records;
             batch.compressed_for(&client.cluster)
         }));
+        if in_flight > 1 && one_in(4) {
+            // What the log gets when a passing error refuses only the first request in flight.
+            let overtaking = send(&mut client, partition, &batches[1..2], ACKS_ALL, &mut Vec::new()).await;
+            let is_refused = overtaking.is_err() || !client.cluster.is_durable(TOPIC, partition);
+            assert!(is_refused, "{}: a batch of producer {id} overtook another", partition_name(partition));
+        }
         match deliver(&mut client, partition, &batches).await {
             Ok(()) => {}
             Err(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId)
