@@ -229,10 +229,14 @@ def test_a_replica_that_was_away_beyond_the_hold_keeps_its_log_and_leads_last(ma
     cluster.ask(10, 3, Key="any", KeyType=1)
     cluster.wait_for_isr(TRANSACTIONS)
     cluster.create_topic("t", [[1, 2]], **EAGER)
+    producer, other = TransactionalProducer(cluster, "t"), TransactionalProducer(cluster, "other")
+    write(cluster, "t", other, earlier="committed")
+    write(cluster, "t", producer, void="aborted")
     write(cluster, "t", gone="old", kept="old")
-    write(cluster, "t", producer := TransactionalProducer(cluster, "t"), void="aborted")
     cluster[1].stop()
+    write(cluster, "t", churn="x", plain="x")
     producer.end(commit=False)
+    other.end(commit=True)
     write(cluster, "t", gone=None)
     wait_for(lambda: is_stable(cluster, "t", 0), "the marker is written")
     compact_until_expired(cluster, "t", [2])
@@ -242,13 +246,13 @@ def test_a_replica_that_was_away_beyond_the_hold_keeps_its_log_and_leads_last(ma
     cluster[1].restart()
     cluster.wait_for_isr("t")
     assert (health(cluster[1])["status"], warnings(cluster[1])) == ("degraded", [("t-0", "may_differ")])
-    assert cluster.elect("t") == PREFERRED_LEADER_NOT_AVAILABLE
+    assert cluster.elect("t") == PREFERRED_LEADER_NOT_AVAILABLE and not list(cluster[1].data.glob("*-stray"))
 
     cluster[2].stop()
     cluster.wait_for_leader("t", 1)
     assert "no other replica leads" in replica(cluster[1], "--rebuild", "t-0", check=False).err
     cluster.start().wait_for_leader("t", 2)
-    expected = {"kept": "old", "churn": "x", "later": "committed"}
+    expected = {"kept": "old", "churn": "x", "plain": "x", "earlier": "committed", "later": "committed"}
     if decision == "rebuild":
         cluster.wait_for_leader("t", 2, via=cluster[1])
         rebuild(cluster, 1, "t")

@@ -6,7 +6,7 @@ use super::state::{Role, State};
 use corelog_base::Now;
 use corelog_cluster::replication::assumed_compaction;
 use corelog_log::gaps::{Fetch, GapHistory};
-use corelog_record::BatchHeader;
+use corelog_record::{BatchHeader, BatchView};
 use corelog_ring::runtime;
 use std::io;
 
@@ -31,19 +31,18 @@ impl Partition {
     }
 }
 
-/// Whether `records` may be appended. `has_gap` says that they lack offsets.
+/// How many bytes of `records` may be appended. `has_gap` says that they lack offsets.
 #[inline]
 pub(super) fn check_gaps(
-    state: &mut State,
+    state: &State,
     records: &[u8],
     has_gap: bool,
     leader: &LeaderOffsets,
     now: Now,
-) -> Result<(), FollowerError> {
+) -> Result<usize, FollowerError> {
     let is_log_empty = state.log.end_offset() <= state.log.local_start_offset();
-    let has_gap = has_gap || std::mem::take(&mut state.is_before_gap);
     if !has_gap && !is_log_empty && leader.compaction.is_none() {
-        return Ok(());
+        return Ok(records.len());
     }
     let compaction = leader.compaction.unwrap_or_else(|| assumed_compaction(&state.log, leader.high_watermark, now));
     let log_end = state.log.end_offset();
@@ -52,19 +51,24 @@ pub(super) fn check_gaps(
     });
     let is_end_unconfirmed =
         hides_epoch_start && matches!(state.role, Role::Follower(None)) && state.high_watermark < log_end;
-    check(state, Fetch { log_end, is_log_empty, has_gap, is_end_unconfirmed, leader: compaction })
+    check(state, records, Fetch { log_end, is_log_empty, has_gap, is_end_unconfirmed, leader: compaction })
 }
 
 #[cold]
-fn check(state: &mut State, fetch: Fetch) -> Result<(), FollowerError> {
-    let (log, end) = (&state.log, fetch.log_end);
-    let open_from = log.first_unstable_offset(end).filter(|first| *first < end && log.gaps().misses_tombstones(&fetch));
-    state.is_before_gap = open_from.is_some();
-    let mut gaps = log.gaps().clone();
-    gaps.note_fetch(&fetch);
-    match open_from {
-        Some(first) => Err(FollowerError::MayMissMarker(first)),
-        None if gaps != *log.gaps() => Err(FollowerError::UnrecordedGap(fetch)),
-        None => Ok(()),
+fn check(state: &State, records: &[u8], fetch: Fetch) -> Result<usize, FollowerError> {
+    let (log, mut gaps) = (&state.log, state.log.gaps().clone());
+    if !gaps.misses_tombstones(&fetch) || log.first_unstable_offset(fetch.log_end).is_none() {
+        gaps.note_fetch(&fetch);
+        return if gaps == *log.gaps() { Ok(records.len()) } else { Err(FollowerError::UnrecordedGap(fetch)) };
     }
+    // The log stops before the first offset that may have held a marker: a gap, or an empty control batch.
+    let (mut len, mut next) = (0, fetch.log_end);
+    while let Ok(batch) = BatchView::parse(&records[len..])
+        && batch.header().base_offset() <= next
+        && (!batch.header().is_control() || batch.header().count() > 0)
+    {
+        (len, next) = (len + batch.bytes().len(), batch.header().next_offset());
+    }
+    let free_epoch = BatchHeader::of(records).filter(|_| len == 0).map(BatchHeader::leader_epoch);
+    if len > 0 && gaps.may_differ { Ok(len) } else { Err(FollowerError::MayMissMarker(fetch, free_epoch)) }
 }

@@ -36,9 +36,9 @@ pub enum FollowerError {
     /// DeleteRecords has put the leader's log start offset inside the batch that begins here. The log has to start again
     /// at this offset and take the same records: the leader would refuse a fetch from it.
     StartsInsideBatch(Offset),
-    /// The leader may have removed the marker of the transaction that is open from this offset on. The log has to end before it,
-    /// or the producer's next commit would close it.
-    MayMissMarker(Offset),
+    /// The leader may have removed the marker of a transaction that is open here. If the leader has no record at the next offset,
+    /// this has the leader epoch for a marker there.
+    MayMissMarker(Fetch, Option<LeaderEpoch>),
     /// The log's history of gaps has to take this fetch first.
     UnrecordedGap(Fetch),
     /// The records or the disk.
@@ -98,9 +98,10 @@ impl Partition {
             // Without an epoch the leader cannot have checked for divergence.
             return Err(FollowerError::Truncate(Truncation::To(state.high_watermark)));
         }
-        let batches = FetchedBatches::scan(records, end, state.leader_epoch());
+        let mut batches = FetchedBatches::scan(records, end, state.leader_epoch());
         if batches.len > 0 {
-            compacted::check_gaps(&mut state, records, batches.has_gaps || batches.lacks_records, &leader, now)?;
+            let has_gap = batches.has_gaps || batches.lacks_records;
+            batches.len = compacted::check_gaps(&state, &records[..batches.len], has_gap, &leader, now)?;
             append(&mut state, records.slice(..batches.len), leader.log_start, now)?;
         }
         state.has_gaps |= batches.has_gaps;

@@ -48,8 +48,6 @@ pub struct State<A = Acks> {
     is_in_isr: bool,
     /// The last leader epoch in which this replica was in the ISR, or the leader found no divergence.
     matched_in: LeaderEpoch,
-    /// This follower has truncated an open transaction because of a gap, which the next response may not reach.
-    pub is_before_gap: bool,
     registration: Option<Arc<PartitionRegistration>>,
 }
 
@@ -72,7 +70,6 @@ impl<A> State<A> {
             is_restored: self.is_restored,
             is_in_isr: self.is_in_isr,
             matched_in: self.matched_in,
-            is_before_gap: self.is_before_gap,
             registration: self.registration,
         };
         (state, self.acks)
@@ -99,7 +96,6 @@ impl State {
             is_restored: false,
             is_in_isr: false,
             matched_in: LeaderEpoch(0),
-            is_before_gap: false,
             registration: None,
         }
     }

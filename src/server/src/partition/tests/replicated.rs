@@ -249,7 +249,7 @@ fn a_follower_that_stays_behind_is_removed_although_the_partition_no_longer_chan
 }
 
 #[test]
-fn a_follower_passes_a_removed_marker_only_without_open_transactions_and_after_it_has_recorded_that() {
+fn a_follower_with_an_open_transaction_stops_where_a_marker_may_have_been_removed() {
     with_follower(i64::MAX, async |follower| {
         let open = BatchBuilder::new(Offset(1)).leader_epoch(LeaderEpoch(5));
         let mut open = open.producer(ProducerId(7), ProducerEpoch(0), 0).transactional();
@@ -259,16 +259,15 @@ fn a_follower_passes_a_removed_marker_only_without_open_transactions_and_after_i
         let compaction = Compaction {
             started_before: Offset(8),
             finished_before: Offset(8),
-            tombstones_removed_before: Offset(3),
+            tombstones_removed_before: Offset(4),
             ..Default::default()
         };
         let leader = LeaderOffsets { high_watermark: Offset(9), log_start: Offset(0), compaction: Some(compaction) };
-        let fetch = || follower.append_fetched(&batches(&[(8, 5)]), leader, now());
+        let fetch = |offsets: &[_]| follower.append_fetched(&batches(offsets), leader, now());
 
-        assert!(matches!(fetch(), Err(FollowerError::MayMissMarker(Offset(1)))));
-        follower.truncate(Truncation::To(Offset(1)), Disposal::Keep(Cause::MissedTombstones)).await.unwrap();
-        let Err(FollowerError::UnrecordedGap(gap)) = fetch() else { panic!("the gap was not reported") };
-        follower.update_gaps(|gaps| gaps.note_fetch(&gap)).await.unwrap();
-        assert!(fetch().is_ok() && follower.with_log(|log| log.gaps().may_differ));
+        assert!(matches!(fetch(&[(2, 5), (8, 5)]), Err(FollowerError::MayMissMarker(_, None))));
+        follower.update_gaps(|gaps| gaps.may_differ = true).await.unwrap();
+        assert_eq!((fetch(&[(2, 5), (8, 5)]).is_ok(), follower.end_offset()), (true, Offset(3)));
+        assert!(matches!(fetch(&[(8, 5)]), Err(FollowerError::MayMissMarker(_, Some(LeaderEpoch(5))))));
     });
 }

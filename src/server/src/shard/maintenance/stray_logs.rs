@@ -82,11 +82,8 @@ impl StrayLogs {
     }
 
     /// An operator's rebuild has set `old_log` aside.
-    pub(in crate::shard) fn note_ordered_rebuild(&self, name: &TopicPartition, old_log: PathBuf, epoch: LeaderEpoch) {
-        let State { entries, replaced, .. } = &mut *self.state();
-        let earlier =
-            entries.values().filter(|it| it.log.partition == *name && it.log.cause == Cause::MissedTombstones);
-        replaced.extend(earlier.map(|it| it.log.path.clone()).chain([old_log]).map(|path| (path, epoch)));
+    pub(in crate::shard) fn note_ordered_rebuild(&self, old_log: PathBuf, epoch: LeaderEpoch) {
+        self.state().replaced.insert(old_log, epoch);
     }
 
     pub fn summary(&self, sample_max: usize) -> StraySummary {

@@ -6,7 +6,7 @@ mod detection;
 mod faults;
 mod holes;
 mod orders;
-mod sources;
+pub(super) mod sources;
 mod steps;
 
 pub use detection::verify_suspects;

@@ -31,7 +31,7 @@ const FETCH_BYTES: i32 = 1 << 20;
 const DAMAGED: i64 = -1;
 
 /// What one replica has of a range.
-pub(super) enum Answer {
+pub(in crate::shard) enum Answer {
     /// Its first intact batches from there on, which may lie beyond the range; none if it has none.
     Records { records: Bytes, is_healthy: bool, compaction: Option<Compaction> },
     /// It will not serve them: they are in its remote tier, or this broker may not read the topic.
@@ -46,7 +46,12 @@ pub fn repair_addressee(rack: &str) -> Option<BrokerId> {
     rack.strip_prefix(RACK_PREFIX)?.parse().ok().map(BrokerId)
 }
 
-pub(super) async fn ask(shard: &Shard, broker: BrokerId, id: TopicIdPartition, wanted: &Range<Offset>) -> Answer {
+pub(in crate::shard) async fn ask(
+    shard: &Shard,
+    broker: BrokerId,
+    id: TopicIdPartition,
+    wanted: &Range<Offset>,
+) -> Answer {
     let mut data = fetch(shard, broker, id, wanted.start).await;
     if data.as_ref().is_some_and(|it| it.error_code == ErrorCode::OffsetOutOfRange.code()) {
         // Its log may start inside the range, and an error does not say where.

@@ -152,7 +152,7 @@ async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition)
                 path.display()
             );
             if let Some(registration) = shard.image().partition(&id).filter(|_| is_unwanted) {
-                shard.shared.stray_logs.note_ordered_rebuild(name, path, registration.leader_epoch);
+                shard.shared.stray_logs.note_ordered_rebuild(path, registration.leader_epoch);
             }
             faults.note_rebuild(&id);
             true

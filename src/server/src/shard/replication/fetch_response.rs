@@ -2,28 +2,24 @@
 
 use super::by_topic;
 use super::fetcher::Fetcher;
+use super::gaps::{end_open_transaction, record_gap};
 use super::remote_restart::start_restart;
 use super::throttles::Side;
 use super::truncation::start_truncation;
 use crate::partition::{EARLIEST, FollowerError, LATEST, LeaderOffsets, PREFETCHED_MAX, Partition, Watch};
-use crate::shard::failure::disk_failed;
 use crate::shard::maintenance::flush::prefetched_for_writing;
-use crate::shard::maintenance::tombstones::report_difference;
 use crate::shard::remote::PrefixRequest;
-use crate::shard::replicas::Job;
 use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
 use corelog_base::local::Event;
 use corelog_base::{ErrorCode, LeaderEpoch, Now, Offset, TopicIdPartition};
 use corelog_cluster::peer::{Connection, PeerError};
 use corelog_cluster::replication::{FetchPosition, reported_compaction};
-use corelog_log::gaps::Fetch;
-use corelog_log::removal::{Cause, Disposal};
 use corelog_log::{Access, EpochEnd, Truncation};
 use corelog_protocol::Records;
 use corelog_protocol::messages::extended::fetch_response::{FetchResponse, PartitionData};
 use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use corelog_ring::{errno, prefetch, runtime};
+use corelog_ring::{prefetch, runtime};
 use futures_lite::future::or;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -165,18 +161,13 @@ impl Fetcher {
                 self.retry_partition(shard, id, "the logs diverge");
                 truncate_to_leader(shard, partition.clone(), truncation);
             }
-            Err(FollowerError::MayMissMarker(first)) => {
+            Err(FollowerError::MayMissMarker(fetch, free_epoch)) => {
                 self.retry_partition(shard, id, "the leader may have removed the marker of an open transaction");
-                start_truncation(
-                    shard,
-                    partition.clone(),
-                    (Truncation::To(first), Disposal::Keep(Cause::MissedTombstones)),
-                    None,
-                );
+                end_open_transaction(shard.clone(), partition.clone(), fetch, free_epoch);
             }
             Err(FollowerError::UnrecordedGap(fetch)) => {
                 self.retry_partition(shard, id, "the state of compaction is not on the disk yet");
-                record_gap(shard, partition.clone(), fetch);
+                record_gap(shard.clone(), partition.clone(), fetch);
             }
             Err(FollowerError::StartsInsideBatch(first)) => {
                 self.retry_partition(shard, id, "the leader's log starts inside a batch");
@@ -235,20 +226,6 @@ fn follower_ending_at(
 fn truncate_to_leader(shard: &Rc<Shard>, partition: Rc<Partition>, truncation: Truncation) {
     let disposal = partition.disposal_for(&truncation);
     start_truncation(shard, partition, (truncation, disposal), None);
-}
-
-/// The next fetch gets the records again.
-fn record_gap(shard: &Rc<Shard>, partition: Rc<Partition>, fetch: Fetch) {
-    let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::GapUpdate) else { return };
-    let shard = shard.clone();
-    runtime::spawn(async move {
-        match partition.update_gaps(|gaps| gaps.note_fetch(&fetch)).await {
-            Err(error) if !errno::is_lack_of_resources(&error) => disk_failed(&shard, &partition, &error),
-            _ => report_difference(&shard, &partition),
-        }
-        drop(lease);
-    })
-    .detach();
 }
 
 async fn until_written(shard: &Shard, ids: Vec<TopicIdPartition>) {

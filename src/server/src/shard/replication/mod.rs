@@ -8,6 +8,7 @@ mod fetcher;
 mod follower_pipeline;
 mod follower_reads;
 mod follower_session;
+mod gaps;
 mod pipelined_fetches;
 mod remote_restart;
 mod remote_resume;

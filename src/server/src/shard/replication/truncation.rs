@@ -21,7 +21,7 @@ pub(super) fn start_truncation(
     (truncation, disposal): (Truncation, Disposal),
     fetched: Option<(Bytes, LeaderOffsets)>,
 ) {
-    log_truncation(&partition, &truncation, disposal);
+    log_truncation(&partition, &truncation);
     shard.replication.stats.truncations.update(|n| n + 1);
     partition.begin_truncation();
     // Its copy may hold what is removed now.
@@ -89,13 +89,9 @@ async fn truncate(
     Ok(())
 }
 
-fn log_truncation(partition: &Partition, truncation: &Truncation, disposal: Disposal) {
+fn log_truncation(partition: &Partition, truncation: &Truncation) {
     let (name, end, high_watermark) = (&partition.name, partition.end_offset(), partition.high_watermark());
     match truncation {
-        Truncation::To(offset) if disposal == Disposal::Keep(Cause::MissedTombstones) => tracing::warn!(
-            topic = %name.topic, partition = %name,
-            "truncating from offset {end} to {offset}, where a transaction begins whose marker the leader may have removed"
-        ),
         Truncation::To(offset) if *offset < high_watermark => tracing::warn!(
             topic = %name.topic, partition = %name,
             "truncating from offset {end} to {offset}, below the high watermark {high_watermark}: the leader lacks \

@@ -1,0 +1,118 @@
+//! Prepares a follower's log for a gap in the leader's. The next fetch then gets the records again.
+
+use crate::partition::{LeaderOffsets, Partition};
+use crate::shard::Shard;
+use crate::shard::failure::disk_failed;
+use crate::shard::maintenance::tombstones::report_difference;
+use crate::shard::repair::sources::{Answer, ask};
+use crate::shard::replicas::{Job, Lease};
+use corelog_base::{LeaderEpoch, Offset, ProducerId};
+use corelog_log::gaps::{Fetch, GapHistory};
+use corelog_record::control::EndTxnMarker;
+use corelog_record::{BatchBuilder, batches};
+use corelog_ring::{errno, runtime};
+use futures_lite::future::or;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+pub(super) fn record_gap(shard: Rc<Shard>, partition: Rc<Partition>, fetch: Fetch) {
+    let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::GapUpdate) else { return };
+    runtime::spawn(async move { update(&shard, &partition, &lease, |gaps| gaps.note_fetch(&fetch)).await }).detach();
+}
+
+/// Keeps a producer's later commit from closing a transaction whose marker is gone.
+///
+/// A leader removes a marker only after all records of its transaction, so each of those was aborted or is superseded. This
+/// aborts one such transaction, at an offset that the leader no longer uses. If there is none, the log may pass the gap.
+pub(super) fn end_open_transaction(
+    shard: Rc<Shard>,
+    partition: Rc<Partition>,
+    fetch: Fetch,
+    free_epoch: Option<LeaderEpoch>,
+) {
+    let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::GapUpdate) else { return };
+    let position = partition.end_position();
+    runtime::spawn(async move {
+        update(&shard, &partition, &lease, |gaps| gaps.may_differ = true).await?;
+        let epoch = free_epoch?;
+        let cancelled = async {
+            lease.cancelled().await;
+            None
+        };
+        let removed = or(cancelled, transactions_without_records(&shard, &partition, fetch.log_end)).await;
+        match removed.filter(|_| partition.end_position() == position)?.into_iter().min_by_key(|(_, first)| *first) {
+            Some((producer, _)) => abort(&shard, &partition, producer, epoch),
+            None => update(&shard, &partition, &lease, |gaps| gaps.note_fetch(&fetch)).await,
+        }
+    })
+    .detach();
+}
+
+/// `None` after a failure.
+async fn update(
+    shard: &Rc<Shard>,
+    partition: &Rc<Partition>,
+    lease: &Lease,
+    change: impl FnOnce(&mut GapHistory),
+) -> Option<()> {
+    let result = partition.update_gaps(change).await;
+    match &result {
+        _ if lease.is_cancelled() => return None,
+        Err(error) if !errno::is_lack_of_resources(error) => disk_failed(shard, partition, error),
+        _ => report_difference(shard, partition),
+    }
+    result.ok()
+}
+
+/// The open transactions of which the leader has no record before `end`, with their first offsets. `None` if it cannot tell now.
+async fn transactions_without_records(
+    shard: &Shard,
+    partition: &Partition,
+    end: Offset,
+) -> Option<BTreeMap<ProducerId, Offset>> {
+    let mut open: BTreeMap<_, _> = partition
+        .with_log(|log| log.producers().iter().filter_map(|(id, it)| Some((id, it.txn_first_offset?))).collect());
+    let ((leader, _), mut next) = (partition.follows()?, partition.start_offset());
+    while let Some(from) = open.values().min().map(|first| next.max(*first)).filter(|from| *from < end) {
+        let records = match ask(shard, leader, partition.id, &(from..end)).await {
+            Answer::Records { records, is_healthy: true, .. } if !records.is_empty() => records,
+            Answer::Unknown => return None,
+            // There is no evidence, so the transactions stay open, as in Apache Kafka.
+            Answer::Records { .. } | Answer::Refused => return Some(BTreeMap::new()),
+        };
+        for header in batches(&records).map_while(Result::ok).map(|batch| *batch.header()) {
+            let is_of_open =
+                open.get(&header.producer_id()).is_some_and(|first| (*first..end).contains(&header.base_offset()));
+            if is_of_open && header.count() > 0 {
+                open.remove(&header.producer_id());
+            }
+            next = header.next_offset();
+        }
+        if next <= from {
+            open.clear();
+        }
+    }
+    Some(open)
+}
+
+fn abort(shard: &Shard, partition: &Rc<Partition>, producer: ProducerId, epoch: LeaderEpoch) -> Option<()> {
+    let batch = partition.with_log(|log| {
+        let entry = log.producers().get(producer)?;
+        let marker = EndTxnMarker { commit: false, coordinator_epoch: entry.coordinator_epoch };
+        let mut batch =
+            BatchBuilder::new(log.end_offset()).leader_epoch(epoch).producer(producer, entry.epoch, -1).transactional();
+        // With the current time, the log would look as if it had never been far behind.
+        batch.append_control(entry.last_timestamp, marker.control_type(), &marker.value());
+        Some(batch.build())
+    })?;
+    let known = LeaderOffsets {
+        high_watermark: partition.high_watermark(),
+        log_start: partition.start_offset(),
+        compaction: None,
+    };
+    partition.append_fetched(&batch, known, shard.now()).ok()?;
+    shard.maintenance.flusher.mark_dirty(partition);
+    let name = &partition.name;
+    tracing::warn!(topic = %name.topic, partition = %name, "aborted a transaction of producer {producer}, whose records the leader has compacted away");
+    Some(())
+}
