@@ -119,9 +119,22 @@ pub async fn idempotent(mut client: Client, partition: usize, pause_ms_max: u64)
             {
                 (epoch, sequence) = (epoch + 1, 0);
             }
+            // As in Kafka, a producer snapshot has only the last batch, so the retry of an earlier one is refused.
+            Err(ErrorCode::OutOfOrderSequenceNumber)
+                if in_flight > 1 && may_have_loaded_snapshot(&client.cluster, partition) =>
+            {
+                (epoch, sequence) = (epoch + 1, 0);
+            }
             Err(error) => panic!("{}: {error} before sequence {sequence} of producer {id}", partition_name(partition)),
         }
     }
+}
+
+/// A start, a truncation and a move between log dirs load the producers' state from a snapshot.
+fn may_have_loaded_snapshot(cluster: &Cluster, partition: usize) -> bool {
+    cluster.features.moves
+        || cluster.has_newer_leader(TOPIC, partition, 0)
+        || cluster.brokers().iter().any(|node| node.interruptions.get() > 1)
 }
 
 /// acks=1 without retries. Its batches may be lost: they are the tails that deposed leaders must truncate.
