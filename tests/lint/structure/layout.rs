@@ -115,6 +115,7 @@ pub const FOLDERS: &[(&str, &[&str])] = &[
             "fetch_session",
             "security",
             "cluster",
+            "replicas",
             "maintenance",
             "log_dir_moves",
             "placement",

@@ -106,12 +106,15 @@ impl TimestampLookup {
             if segment.max().await?.timestamp < timestamp {
                 continue;
             }
-            let begin = segment.begin_for(timestamp, self.start).await?;
+            let mut begin = segment.begin_for(timestamp, self.start).await?;
             let matches = |b: &BatchPlace| b.max_timestamp >= timestamp && b.last >= self.start;
-            let Some((place, file)) = segment.find(begin, matches).await? else { continue };
-            let found = record_in(&file, &place, |t, offset| t >= timestamp && offset >= self.start).await?;
-            if found.is_some() {
-                return Ok(found);
+            // A batch keeps its timestamp when compaction empties it.
+            while let Some((place, file)) = segment.find(begin, matches).await? {
+                let found = record_in(&file, &place, |t, offset| t >= timestamp && offset >= self.start).await?;
+                if found.is_some() {
+                    return Ok(found);
+                }
+                begin = place.position.saturating_add(place.size);
             }
         }
         Ok(None)

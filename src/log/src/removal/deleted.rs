@@ -26,7 +26,7 @@ impl RemovedSegments {
     }
 
     /// Renames the files to `.deleted`, and returns the new paths for [`remove_after`]. A missing file is no error. Blocking.
-    pub fn rename(self) -> io::Result<Vec<PathBuf>> {
+    pub fn mark_deleted(self) -> io::Result<Vec<PathBuf>> {
         rename_segments(&self.dir, &self.bases, self.reason)
     }
 }
@@ -41,7 +41,7 @@ pub(crate) fn rename_segments(dir: &Path, bases: &[Offset], reason: Reason) -> i
     Ok(renamed)
 }
 
-/// Takes the offset indexes out of the result of [`RemovedSegments::rename`]. While one of them is there, a start after a crash knows that
+/// Takes the offset indexes out of the result of [`RemovedSegments::mark_deleted`]. While one of them is there, a start after a crash knows that
 /// its segment was deleted and not lost.
 pub fn take_deletion_evidence(renamed: &mut Vec<PathBuf>) -> Vec<PathBuf> {
     let kind = |path: &Path| FileKind::parse(path.file_stem()?.to_str()?).map(|(kind, _)| kind);

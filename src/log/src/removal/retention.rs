@@ -84,9 +84,9 @@ impl AgeLook {
                 None => indexed,
             };
             let is_missing = !fs::exists(&FileKind::Log.path(&self.dir, base));
-            // Other replicas may have a missing segment, so it expires only with the next one.
+            // Other replicas may have a missing segment, so it expires by the time of its file, or with the next one.
             for missing in ages.iter_mut().rev().take_while(|age| age.is_missing) {
-                missing.time.modified = Some(time.latest());
+                missing.time.modified = missing.time.modified.min(Some(time.latest()));
             }
             ages.push(Age { base, size, time, is_confirmed, is_missing });
             if !is_missing && time.latest() >= self.kept.start {

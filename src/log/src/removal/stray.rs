@@ -35,7 +35,7 @@ pub enum Cause {
     Reassignment,
     /// The log was unusable, and is copied from the leader.
     Rebuild,
-    /// The leader may have removed tombstones or transaction markers for them, and they are fetched again.
+    /// Only in format 4: the log may have missed tombstones, and was copied from the leader.
     MissedTombstones,
     /// A copy for a move between log directories, whose original failed or differs.
     Move,

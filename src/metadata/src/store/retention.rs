@@ -20,7 +20,7 @@ pub struct Shortening {
 impl Shortening {
     /// Renames the files; gives their new names, to be removed after a delay. Blocking.
     pub fn run(self) -> io::Result<Vec<PathBuf>> {
-        let mut renamed = self.segments.map_or(Ok(Vec::new()), RemovedSegments::rename)?;
+        let mut renamed = self.segments.map_or(Ok(Vec::new()), RemovedSegments::mark_deleted)?;
         for id in self.snapshots {
             let (from, to) = (self.dir.join(id.file_name()), self.dir.join(id.file_name() + DELETED_SUFFIX));
             match fs::rename_unsynced(&from, &to) {

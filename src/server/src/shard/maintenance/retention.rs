@@ -168,7 +168,7 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpoint
         removed.count()
     );
     let (delay_ms, is_full) = partition.with_log(|log| (log.config().file_delete_delay_ms, log.health().is_full()));
-    let mut renamed = runtime::blocking(move || removed.rename()).await?;
+    let mut renamed = runtime::blocking(move || removed.mark_deleted()).await?;
     shard.maintenance.checkpoints.schedule(shard, partition);
     let delay = if is_full { Duration::ZERO } else { Duration::from_millis(delay_ms.unsigned_abs()) };
     shard.maintenance.checkpoints.remove_afterwards(take_deletion_evidence(&mut renamed), delay);

@@ -3,8 +3,8 @@
 //! Any replica can become the leader, so each decides this for itself, from the ISR in its metadata.
 
 use crate::partition::Partition;
+use crate::shard::cluster::membership::has_session_expired;
 use crate::shard::replicas::WarningKind;
-use crate::shard::replication::has_session_expired;
 use crate::shard::{CONTROLLER, Shard, SharedServices};
 use corelog_base::{BrokerId, TopicIdPartition};
 use corelog_log::cleaner::TombstoneHold;

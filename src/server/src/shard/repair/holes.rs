@@ -5,7 +5,6 @@
 use super::decisions::{Obstacle, Offer, Search};
 use super::faults::{announce, clear_fault};
 use super::orders::ReplicaOrder;
-use super::sources::{self, Answer};
 use crate::partition::{Gaps, Partition};
 use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
@@ -14,6 +13,7 @@ use crate::shard::maintenance::housekeeping::write_checkpoints;
 use crate::shard::maintenance::tombstones::{compaction_of, report_difference};
 use crate::shard::remote::verify_before;
 use crate::shard::replicas::{Job, Lease, WarningKind};
+use crate::shard::replication::repair_fetch::{self, Answer};
 use bytes::Bytes;
 use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::{ReplicaFault, ReplicaStanding};
@@ -265,7 +265,7 @@ impl Repairer {
         let partition = self.partition()?;
         let Some(removed) = partition.with_log(|log| log.remove_uploaded_through(base)) else { return Ok(false) };
         let renamed =
-            runtime::blocking(move || removed.rename()).await.map_err(|error| self.fail(&partition, &error))?;
+            runtime::blocking(move || removed.mark_deleted()).await.map_err(|error| self.fail(&partition, &error))?;
         remove_after(renamed, Duration::ZERO);
         Ok(true)
     }
@@ -399,9 +399,9 @@ impl Repairer {
         let ((others, leader, _), mut search) = (self.replicas(), Search::new(wanted.clone(), may_be_compacted));
         for broker in others.into_iter().map(Some).chain([None]).filter(|_| !wanted.is_empty()) {
             let answer = if let Some(broker) = broker {
-                self.unless_ended(sources::ask(&self.shard, broker, self.id, wanted)).await?
+                self.unless_ended(repair_fetch::ask(&self.shard, broker, self.id, wanted)).await?
             } else {
-                let own = sources::read_stray_logs(&self.shard, &*self.partition()?, wanted.clone()).await;
+                let own = repair_fetch::read_stray_logs(&self.shard, &*self.partition()?, wanted.clone()).await;
                 Answer::Records { records: own.map_err(|_| Obstacle::Temporary)?, is_healthy: false, compaction: None }
             };
             let is_leader = leader.is_some() && leader == broker;

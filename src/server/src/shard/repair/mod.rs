@@ -6,12 +6,11 @@ mod detection;
 mod faults;
 mod holes;
 mod orders;
-pub(super) mod sources;
 mod steps;
 
+pub use super::replication::repair_fetch::{read_for_repair, repair_addressee};
 pub use detection::verify_suspects;
 pub(super) use detection::{close_broken, close_inconsistent, note_opened, note_unopened};
 pub use faults::{FaultRecord, ReplicaFaults, set_fault};
 pub use orders::{OrderError, ReplicaOrder, perform_order};
-pub use sources::{read_for_repair, repair_addressee};
 pub use steps::{offer_for_comparison, repair};

@@ -1,10 +1,10 @@
 //! What only an operator may decide about a replica: `corelog replica`.
 
 use super::faults::{clear_fault, set_fault};
-use super::sources::{Answer, ask};
 use crate::shard::Shard;
 use crate::shard::maintenance::tombstones::report_difference;
 use crate::shard::replicas::WarningKind;
+use crate::shard::replication::repair_fetch::{Answer, ask};
 use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::ReplicaFault;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;

@@ -1,6 +1,7 @@
 //! Batches that a leader refuses although its metadata lets it append them. The error is retriable, and makes the
 //! producer look for the leader again.
 
+use super::has_session_expired;
 use crate::partition::{AppendOutcome, Appending, Partition};
 use crate::shard::Shard;
 use corelog_base::{ErrorCode, Instant, TopicIdPartition};
@@ -86,11 +87,4 @@ fn is_isolated(shard: &Shard, partition: &Partition, now: Instant) -> bool {
         );
     }
     is_isolated
-}
-
-/// True on a member that the controller may have fenced, so that its metadata may be out of date.
-pub fn has_session_expired(shard: &Shard, now: Instant) -> bool {
-    shard.shared.config.member.as_ref().is_some_and(|member| {
-        now.since(shard.cluster.session_renewed()) >= member.session_timeout.max(member.heartbeat_interval * 2)
-    })
 }

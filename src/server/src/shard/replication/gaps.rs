@@ -1,10 +1,10 @@
 //! Prepares a follower's log for a gap in the leader's. The next fetch then gets the records again.
 
+use super::repair_fetch::{Answer, ask};
 use crate::partition::{LeaderOffsets, Partition};
 use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
 use crate::shard::maintenance::tombstones::report_difference;
-use crate::shard::repair::sources::{Answer, ask};
 use crate::shard::replicas::{Job, Lease};
 use corelog_base::{LeaderEpoch, Offset, ProducerId};
 use corelog_log::gaps::{Fetch, GapHistory};

@@ -12,10 +12,11 @@ mod gaps;
 mod pipelined_fetches;
 mod remote_restart;
 mod remote_resume;
+pub(super) mod repair_fetch;
 mod throttles;
 mod truncation;
 
-pub use admission::has_session_expired;
+pub use super::cluster::membership::has_session_expired;
 pub use fetcher::FetcherFacts;
 pub use follower_pipeline::FollowerPipeline;
 pub use follower_reads::{FollowerRequest, PartitionUpdate};

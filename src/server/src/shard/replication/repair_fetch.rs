@@ -145,7 +145,11 @@ async fn or_from_stray_logs(
 }
 
 /// The first batches of `offsets` that this broker's stray logs have. Empty where compaction may have removed them on purpose.
-pub(super) async fn read_stray_logs(shard: &Shard, partition: &Partition, offsets: Range<Offset>) -> io::Result<Bytes> {
+pub(in crate::shard) async fn read_stray_logs(
+    shard: &Shard,
+    partition: &Partition,
+    offsets: Range<Offset>,
+) -> io::Result<Bytes> {
     let (dirs, name) = (shard.shared.log_dirs.clone(), partition.name.clone());
     let was_compacted = dirs.of_partition(&name).is_some_and(|dir| dir.cleaned(&name).is_some());
     let (epochs, log_end, is_compacted) =
