@@ -304,7 +304,7 @@ fn a_damaged_commit_costs_only_its_own_records_and_its_file_is_kept() {
         std::fs::write(rig.journal(), &journal).unwrap();
         assert_eq!(replay_in(rig.dir.path()).unwrap().damaged_files.len(), 1);
         let kept = StrayLog::list(rig.dir.path()).unwrap().remove(0);
-        assert_eq!(std::fs::read(kept.path.join(".corelog-journal-0.0")).unwrap(), journal);
+        assert_eq!(std::fs::read(kept.files.join(".corelog-journal-0.0")).unwrap(), journal);
         let points = OffsetCheckpoint::read(rig.dir.path(), RECOVERY_POINTS).unwrap();
         let recovery_point = points.get(&TopicPartition::new("t", 0)).unwrap();
         rig.log = open(rig.dir.path(), &config(), Recovery { recovery_point, ..UNCLEAN });
