@@ -11,7 +11,7 @@ import pytest
 from kafka.record.memory_records import MemoryRecords
 
 from harness.cluster import CORELOG, JAVA, wait_for
-from harness.logs import configure, replica
+from harness.logs import replica
 from harness.loopfs import FaultyFs, LoopFs
 from harness.observe import get, metric
 from harness.paths import SCRATCH
@@ -335,7 +335,8 @@ def test_the_wait_of_readers_also_ends_for_a_segment_that_vanished_under_the_lea
 
 def test_a_missing_segment_that_compaction_has_not_reached_is_repaired(cluster):
     segments = with_segments(cluster, "uncompacted", min_cleanable_dirty_ratio=1)
-    configure(cluster, "uncompacted", "cleanup.policy", "compact")
+    resource = {"ResourceType": 2, "ResourceName": "uncompacted", "Configs": [{"Name": "cleanup.policy", "Value": "compact"}]}
+    assert cluster.ask(44, 1, Resources=[resource])["Responses"][0]["ErrorCode"] == 0
     cluster[1].stop()
     DAMAGE["middle-segment"](segments)
     cluster.start().move_leader("uncompacted", 1)
