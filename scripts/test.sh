@@ -225,8 +225,9 @@ PY
   count "$suite" "${counts% *}" "${counts#* }"
   [ ! -f "$logs/$suite.left-out" ] || mapfile -t -O ${#left_out[@]} left_out <"$logs/$suite.left-out"
 }
+# start_simulations ARGS...: the arguments are for the main run of the cluster simulation
 start_simulations() {
-  start_when_idle simulation "$target/release/simulation" # tests/simulation/README.md
+  start_when_idle simulation "$target/release/simulation" "$@" # tests/simulation/README.md
   start_when_idle simulation-tiered "$target/release/simulation" --situation tiered --seeds 20
   start_when_idle simulation-power-cuts "$target/release/simulation" --situation power-cuts --seeds 20
   start_when_idle simulation-counts "$target/release/simulation" --counts
@@ -260,12 +261,12 @@ if [ "$only" = basic ]; then
   debug_build
   rust_tests rust "${workspace[@]}"
   require "release build" "python packages"
-  start_simulations
+  start_simulations --seeds 350
   scratch=$(mktemp -d) # not in the checkout, whose path can be too long for a socket
   BASIC=1 scenarios clients --basetemp "$scratch" "$@"
   if [ "$failed" -eq 0 ]; then chmod -R u+rwX "$scratch"; rm -rf "$scratch"; else say "the scenarios' files are in $scratch"; fi
   collect simulation{,-tiered,-power-cuts,-counts} quorum
-  left_out+=("the packages, the bench's counts and the lint checks: scripts/test.sh all")
+  left_out+=("most seeds of the simulation, the packages, the bench's counts and the lint checks: scripts/test.sh all")
   finish
 fi
 [ "$only" = quick ] || start_release_build

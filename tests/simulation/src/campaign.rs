@@ -20,7 +20,7 @@ pub struct Options {
     #[arg(long, default_value_t = 1)]
     from: u64,
     /// How many seeds to run.
-    #[arg(long, default_value_t = 350)]
+    #[arg(long, default_value_t = 3000)]
     seeds: u64,
     /// Stop after so many failed seeds.
     #[arg(long, default_value_t = 10)]

@@ -95,8 +95,12 @@ fn main() -> ExitCode {
         let trace = sim::run(seed, scenario::run(seed, arguments.situation));
         println!("trace {trace:016x}\n{}", coverage::report());
     };
-    std::thread::spawn(simulate).join().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(simulate).expect("a new thread");
+    thread.join().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
+
+/// A debug build copies the drills' large futures on the stack.
+const STACK_BYTES: usize = 16 << 20;
 
 static HASH_SEED: AtomicU64 = AtomicU64::new(0);
 
