@@ -1,5 +1,6 @@
 """Replicas of a compacted topic give the same table, also after one was away while tombstones and markers expired."""
 
+import glob
 import os
 import time
 
@@ -97,7 +98,7 @@ def is_untouched(broker):
 
 def rebuild(cluster, id, topic):
     replica(cluster[id], "--rebuild", f"{topic}-0")
-    is_done = lambda: health(cluster[id])["unhealthy_replicas"] == 0 and not list(cluster[id].data.glob("*-stray/*/corelog-stray.rebuild"))
+    is_done = lambda: health(cluster[id])["unhealthy_replicas"] == 0 and not glob.glob(f"{cluster[id].data}/*-stray/*/corelog-stray.rebuild")
     wait_for(is_done, lambda: f"the rebuild ends: {health(cluster[id])}", 60)
     assert not warnings(cluster[id])
 
@@ -249,7 +250,7 @@ def test_a_replica_that_was_away_beyond_the_hold_keeps_its_log_and_leads_last(ma
     assert cluster.elect("t") == PREFERRED_LEADER_NOT_AVAILABLE and not list(cluster[1].data.glob("*-stray"))
 
     cluster[2].stop()
-    cluster.wait_for_leader("t", 1)
+    cluster.wait_for_leader("t", 1, via=cluster[1])
     assert "no other replica leads" in replica(cluster[1], "--rebuild", "t-0", check=False).err
     cluster.start().wait_for_leader("t", 2)
     expected = {"kept": "old", "churn": "x", "plain": "x", "earlier": "committed", "later": "committed"}

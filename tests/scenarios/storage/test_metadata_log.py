@@ -1,5 +1,6 @@
 """The metadata log does not grow for ever, and Apache Kafka goes on with what is left of it."""
 
+import contextlib
 import time
 
 import pytest
@@ -66,8 +67,13 @@ def test_segments_and_snapshots_go_and_apache_kafka_starts_on_the_rest(make_node
         alter(node, bulk(round_))
     snapshots = lambda: sorted(log.glob("*.checkpoint"))  # noqa: E731
     wait_for(lambda: not (log / FIRST).exists() and len(snapshots()) > 0, "the first segment goes")
-    size = lambda: sum(f.stat().st_size for f in [*log.glob("*.log"), *snapshots()])  # noqa: E731
-    wait_for(lambda: size() <= LIMIT + SEGMENT, "the metadata is cut short")
+
+    def is_short():
+        # Retention may rename a file that was just listed.
+        with contextlib.suppress(FileNotFoundError):
+            return sum(f.stat().st_size for f in [*log.glob("*.log"), *snapshots()]) <= LIMIT + SEGMENT
+
+    wait_for(is_short, "the metadata is cut short")
     node.kill()
     on_their_way = set(log.glob("*.deleted"))
 
