@@ -13,7 +13,7 @@ use crate::reading::hints::Hints;
 use crate::recovery::mend::Suspects;
 use crate::segment::{Segment, Tail};
 use crate::tiered::TieredOffsets;
-use corelog_base::{LeaderEpoch, Now, Offset, TimestampMs, TopicPartition};
+use corelog_base::{LeaderEpoch, Now, Offset, TopicPartition};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -351,10 +351,5 @@ impl Log {
     /// The path of one of this log's files.
     pub(super) fn file_path(&self, kind: FileKind, offset: Offset) -> PathBuf {
         kind.path(&self.dir, offset)
-    }
-
-    /// The largest timestamp in the active segment.
-    pub fn active_max_timestamp(&self) -> TimestampMs {
-        self.active().written.max_time.timestamp
     }
 }

@@ -67,11 +67,13 @@ impl RecordFault {
 }
 
 /// Why records were not appended. Kafka's code in parentheses; nothing was changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
     /// The bytes hold no batch, end inside one, or its length is impossible (CORRUPT_MESSAGE 2).
+    #[error("{0}")]
     Malformed(String),
     /// The checksum does not match (CORRUPT_MESSAGE 2).
+    #[error("Record is corrupt (stored crc = {stored}, computed crc = {computed})")]
     CorruptCrc {
         /// What the header says.
         stored: u32,
@@ -80,10 +82,13 @@ pub enum AppendError {
     },
     /// The format is 0 or 1 (UNSUPPORTED_FOR_MESSAGE_FORMAT 43 from Kafka's converter; INVALID_RECORD 87 for
     /// Produce v3 and newer).
+    #[error("Batches of magic {0} are not supported")]
     UnsupportedMagic(i8),
     /// More than one batch where Produce allows one (INVALID_RECORD 87).
+    #[error("Produce requests must contain exactly one record batch, not {0}")]
     NotOneBatch(usize),
     /// The batch is larger than `max.message.bytes` (MESSAGE_TOO_LARGE 10).
+    #[error("The record batch size is {size} bytes which exceeds the maximum configured value of {max}")]
     TooLarge {
         /// The batch's size in bytes.
         size: usize,
@@ -91,6 +96,7 @@ pub enum AppendError {
         max: u32,
     },
     /// The records are larger than a segment (RECORD_LIST_TOO_LARGE 18).
+    #[error("Message batch size is {size} bytes which exceeds the maximum configured segment size of {max}")]
     LargerThanSegment {
         /// Their size in bytes.
         size: usize,
@@ -99,18 +105,31 @@ pub enum AppendError {
     },
     /// What Apache Kafka's own code trips over, and answers as it does then: a length beyond what an i32 can add up,
     /// a codec that nobody defined (UNKNOWN_SERVER_ERROR -1).
+    #[error("{0}")]
     Unexpected(String),
     /// The header contradicts itself, or says what a client may not say: offsets and count differ, a control
     /// batch, a producer id without a sequence, a base offset other than 0, an unknown codec (INVALID_RECORD 87).
+    #[error("{0}")]
     InvalidBatch(String),
     /// Records that cannot be read under a good checksum (INVALID_RECORD 87).
+    #[error("{0}")]
     InvalidRecords(String),
     /// Records without a key in a compacted topic (INVALID_RECORD 87 with record errors).
+    #[error(
+        "One or more records have been rejected due to {} record errors in total, and only showing the first \
+         three errors at most: ",
+        .0.len()
+    )]
     NullKeys(Vec<RecordFault>),
     /// Records dated too far from now, or stamped as only the broker may (INVALID_TIMESTAMP 32 with record errors).
+    #[error("One or more records have been rejected due to invalid timestamp")]
     InvalidTimestamps(Vec<RecordFault>),
     /// The sequence number does not follow the producer's last, or repeats one older than the last five batches
     /// (OUT_OF_ORDER_SEQUENCE_NUMBER 45).
+    #[error(
+        "Out of order sequence number for producer {producer}: {incoming} (incoming seq. number), {last} \
+         (current end sequence number)"
+    )]
     OutOfOrderSequence {
         /// Whose.
         producer: ProducerId,
@@ -120,6 +139,7 @@ pub enum AppendError {
         last: i32,
     },
     /// The producer's epoch is older than one already seen (INVALID_PRODUCER_EPOCH 47).
+    #[error("Epoch of producer {producer} is {incoming}, smaller than the last seen epoch {current}")]
     InvalidProducerEpoch {
         /// Whose.
         producer: ProducerId,
@@ -129,12 +149,16 @@ pub enum AppendError {
         current: ProducerEpoch,
     },
     /// A write outside the transaction the producer has open (INVALID_TXN_STATE 48).
+    #[error("Expected transactional write from producer {0}")]
     InvalidTxnState(ProducerId),
     /// The transaction coordinator has to be asked first, under this guard (INVALID_TXN_STATE 48 where nobody asks).
+    #[error("Record was not part of an ongoing transaction")]
     Unverified(Guard),
     /// The state budget has no room for another producer (THROTTLING_QUOTA_EXCEEDED 89).
+    #[error("The broker has no memory for more producer ids ({})", corelog_base::state_budget::KEY)]
     TooManyProducers,
     /// A marker of an older transaction coordinator (TRANSACTION_COORDINATOR_FENCED 52).
+    #[error("Invalid coordinator epoch: {incoming} (zombie), {current} (current)")]
     TransactionCoordinatorFenced {
         /// What came.
         incoming: i32,
@@ -143,8 +167,10 @@ pub enum AppendError {
     },
     /// Append as follower: offsets not ascending (Kafka's OffsetsOutOfOrderException; the fetcher marks the
     /// partition failed).
+    #[error("Out of order offsets found in append")]
     OffsetsOutOfOrder,
     /// Append as follower: begins before the log's end (UnexpectedAppendOffsetException).
+    #[error("Unexpected offset in append: {first} is less than the next offset {expected}")]
     UnexpectedOffset {
         /// The first offset that came.
         first: Offset,
@@ -152,72 +178,18 @@ pub enum AppendError {
         expected: Offset,
     },
     /// The log's directory failed, or the log was closed (KAFKA_STORAGE_ERROR 56).
+    #[error("The log directory is offline")]
     Offline,
     /// The disk is full (KAFKA_STORAGE_ERROR 56, until there is space).
+    #[error("The disk is full")]
     DiskFull,
 }
 
-impl std::fmt::Display for AppendError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Malformed(why) | Self::Unexpected(why) | Self::InvalidBatch(why) | Self::InvalidRecords(why) => {
-                f.write_str(why)
-            }
-            Self::CorruptCrc { stored, computed } => {
-                write!(f, "Record is corrupt (stored crc = {stored}, computed crc = {computed})")
-            }
-            Self::UnsupportedMagic(magic) => write!(f, "Batches of magic {magic} are not supported"),
-            Self::NotOneBatch(n) => write!(f, "Produce requests must contain exactly one record batch, not {n}"),
-            Self::TooLarge { size, max } => {
-                write!(f, "The record batch size is {size} bytes which exceeds the maximum configured value of {max}")
-            }
-            Self::LargerThanSegment { size, max } => {
-                write!(
-                    f,
-                    "Message batch size is {size} bytes which exceeds the maximum configured segment size of {max}"
-                )
-            }
-            Self::NullKeys(faults) => write!(
-                f,
-                "One or more records have been rejected due to {} record errors in total, and only showing the first \
-                 three errors at most: ",
-                faults.len()
-            ),
-            Self::InvalidTimestamps(_) => {
-                f.write_str("One or more records have been rejected due to invalid timestamp")
-            }
-            Self::OutOfOrderSequence { producer, incoming, last } => write!(
-                f,
-                "Out of order sequence number for producer {producer}: {incoming} (incoming seq. number), {last} \
-                 (current end sequence number)"
-            ),
-            Self::InvalidProducerEpoch { producer, incoming, current } => {
-                write!(f, "Epoch of producer {producer} is {incoming}, smaller than the last seen epoch {current}")
-            }
-            Self::InvalidTxnState(producer) => write!(f, "Expected transactional write from producer {producer}"),
-            Self::Unverified(_) => f.write_str("Record was not part of an ongoing transaction"),
-            Self::TooManyProducers => {
-                write!(f, "The broker has no memory for more producer ids ({})", corelog_base::state_budget::KEY)
-            }
-            Self::TransactionCoordinatorFenced { incoming, current } => {
-                write!(f, "Invalid coordinator epoch: {incoming} (zombie), {current} (current)")
-            }
-            Self::OffsetsOutOfOrder => f.write_str("Out of order offsets found in append"),
-            Self::UnexpectedOffset { first, expected } => {
-                write!(f, "Unexpected offset in append: {first} is less than the next offset {expected}")
-            }
-            Self::Offline => f.write_str("The log directory is offline"),
-            Self::DiskFull => f.write_str("The disk is full"),
-        }
-    }
-}
-
-impl std::error::Error for AppendError {}
-
 /// Why a log could not be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The offset is before the log start offset or after the given end (OFFSET_OUT_OF_RANGE 1).
+    #[error("Received request for offset {offset}, but we only have log segments from {start} up to {end}")]
     OutOfRange {
         /// What was asked for.
         offset: Offset,
@@ -227,65 +199,22 @@ pub enum ReadError {
         end: Offset,
     },
     /// The log was closed or its directory is offline (KAFKA_STORAGE_ERROR 56).
+    #[error("The log directory is offline")]
     Offline,
     /// The disk could not read it, or what it gave back is no log (KAFKA_STORAGE_ERROR 56). The directory stays online: what
     /// else is in it may be read, and what it acknowledges is written.
-    Io(io::Error),
-}
-
-impl std::fmt::Display for ReadError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::OutOfRange { offset, start, end } => {
-                write!(
-                    f,
-                    "Received request for offset {offset}, but we only have log segments from {start} up to {end}"
-                )
-            }
-            Self::Offline => f.write_str("The log directory is offline"),
-            Self::Io(error) => write!(f, "reading the log failed: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for ReadError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Io(error) => Some(error),
-            Self::OutOfRange { .. } | Self::Offline => None,
-        }
-    }
-}
-
-impl From<io::Error> for ReadError {
-    fn from(error: io::Error) -> Self {
-        Self::Io(error)
-    }
+    #[error("reading the log failed: {0}")]
+    Io(#[from] io::Error),
 }
 
 /// Why a write job failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     /// No space or quota left (ENOSPC, EDQUOT), or no descriptor to open the next file with. The torn tail was cut back to the last whole batch: the log stays
     /// open, what was not written is answered with KAFKA_STORAGE_ERROR 56, and later appends may succeed.
-    DiskFull(io::Error),
+    #[error("no space left for the log: {0}")]
+    DiskFull(#[source] io::Error),
     /// Anything else: the log's directory goes offline for good.
-    Failed(io::Error),
-}
-
-impl std::fmt::Display for WriteError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::DiskFull(error) => write!(f, "no space left for the log: {error}"),
-            Self::Failed(error) => write!(f, "writing the log failed: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for WriteError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::DiskFull(error) | Self::Failed(error) => Some(error),
-        }
-    }
+    #[error("writing the log failed: {0}")]
+    Failed(#[source] io::Error),
 }

@@ -4,6 +4,8 @@ use crate::config::LogConfig;
 use crate::format::files::FileKind;
 use crate::format::index::{Entry, Index, OffsetEntry, TimeEntry};
 use corelog_base::{Offset, TimestampMs};
+use corelog_record::BatchHeader;
+use corelog_record::legacy::{LegacyEntry, is_legacy};
 use corelog_ring::file::File;
 use std::path::{Path, PathBuf};
 
@@ -18,6 +20,20 @@ pub struct BatchMeta {
     pub size: u32,
     /// Its largest timestamp.
     pub max_timestamp: TimestampMs,
+}
+
+impl BatchMeta {
+    /// Reads the head of a batch of any format. `None` when there are too few bytes, or they are no head.
+    pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
+        if is_legacy(bytes) {
+            let LegacyEntry { offset, size, timestamp, .. } = LegacyEntry::parse_head(bytes).ok()?;
+            return Some(Self { base: offset, last: offset, size: size as u32, max_timestamp: timestamp });
+        }
+        let header = BatchHeader::of(bytes)?;
+        let size = u32::try_from(header.size()?).ok()?;
+        let (base, last) = (header.base_offset(), header.last_offset());
+        Some(Self { base, last, size, max_timestamp: header.max_timestamp() })
+    }
 }
 
 /// How far a segment has come: once as accepted, once as written. Both move by [`Tail::advance`] alone.

@@ -2,7 +2,7 @@
 
 use crate::{
     AppendError, AppendInfo, AppendOrigin, Log, LogConfig, Read, ReadError, ReadPlan, Recovery, TimestampLookup,
-    TimestampOffset, UnrecoveredLog, Written,
+    TimestampOffset, UnrecoveredLog, Verification, Written,
 };
 use bytes::Bytes;
 use corelog_base::{Instant, LeaderEpoch, Now, Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition};
@@ -15,6 +15,19 @@ use std::task::{Context, Poll, Wake, Waker};
 pub const NOW_MS: i64 = 1_700_000_000_000;
 pub const CLEAN: Recovery = Recovery { clean: true, recovery_point: Offset(0), log_start: Offset(0) };
 pub const UNCLEAN: Recovery = Recovery { clean: false, recovery_point: Offset(0), log_start: Offset(0) };
+
+impl Log {
+    /// [`Self::append_verified`] without verification.
+    pub fn append_as_leader(
+        &mut self,
+        records: Bytes,
+        origin: AppendOrigin,
+        epoch: LeaderEpoch,
+        now: Now,
+    ) -> Result<AppendInfo, AppendError> {
+        self.append_verified(records, origin, Verification::Off, epoch, now)
+    }
+}
 
 struct Unpark(std::thread::Thread);
 

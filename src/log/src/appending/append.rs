@@ -8,6 +8,7 @@ use crate::appending::verification::{Guard, Seen, Verification};
 use crate::config::TimestampType;
 use crate::core::Log;
 use crate::error::AppendError;
+use crate::format::scan::Scanned;
 use crate::format::snapshot;
 use crate::format::txn_index::AbortedTxn;
 use crate::producers::{self, ProducerBatch, Producers, Undo};
@@ -17,7 +18,6 @@ use corelog_base::{Instant, LeaderEpoch, Now, Offset, TimestampMs};
 use corelog_record::control::EndTxnMarker;
 use corelog_record::header::PATCHED_HEAD_LEN;
 use corelog_record::{BatchHeader, BatchView, HEADER_LEN};
-use zerocopy::FromBytes;
 
 /// Who appends (`AppendOrigin`): it decides what is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,21 +92,7 @@ impl Incoming {
 impl Log {
     /// Accepts records as the partition's leader in `epoch`: exactly one batch from a client, one or more
     /// otherwise. Offsets follow the log's end; base offset and epoch are patched in front of the received bytes,
-    /// which are not copied.
-    ///
-    /// # Errors
-    /// See [`AppendError`]; nothing changed then.
-    pub fn append_as_leader(
-        &mut self,
-        records: Bytes,
-        origin: AppendOrigin,
-        epoch: LeaderEpoch,
-        now: Now,
-    ) -> Result<AppendInfo, AppendError> {
-        self.append_verified(records, origin, Verification::Off, epoch, now)
-    }
-
-    /// The same for records that may be part of a transaction, as sure as `verification` says.
+    /// which are not copied. They may be part of a transaction, as sure as `verification` says.
     ///
     /// # Errors
     /// See [`AppendError`]; nothing changed then.
@@ -132,7 +118,7 @@ impl Log {
         }
     }
 
-    /// The rest of [`Self::append_as_leader`], for records whose check is done.
+    /// The rest of [`Self::append_verified`], for records whose check is done.
     ///
     /// # Errors
     /// See [`AppendError`]; nothing changed then.
@@ -316,12 +302,7 @@ fn note_producer(
 }
 
 /// The producer's part of reading a batch back from disk: as [`note_producer`], markers looked up in the batch.
-pub(crate) fn replay_producer(producers: &mut Producers, batch: &BatchView<'_>) -> Option<AbortedTxn> {
-    let header = batch.header();
-    note_producer(producers, header, header.max_timestamp(), marker_of(batch)).1
-}
-
-/// A header read from bytes that may be anything; the batch it stands in front of is not checked.
-pub(crate) fn header_of(bytes: &[u8]) -> Option<BatchHeader> {
-    BatchHeader::read_from_prefix(bytes).ok().map(|(header, _)| header)
+pub(crate) fn replay_producer(producers: &mut Producers, batch: &Scanned<'_>) -> Option<AbortedTxn> {
+    let header = batch.header.as_ref()?;
+    note_producer(producers, header, header.max_timestamp(), batch.whole.as_ref().and_then(marker_of)).1
 }

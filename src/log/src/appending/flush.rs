@@ -1,7 +1,7 @@
 //! Making what is written durable.
 
 use crate::core::Log;
-use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
+use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, if_found};
 use crate::journal::Marker;
 use crate::removal::disk;
 use crate::removal::replace::SEGMENT_FILES;
@@ -225,8 +225,5 @@ fn sync_partition_dir(dir: &Path, created: bool) -> io::Result<()> {
 }
 
 pub(crate) fn sync_if_there(path: &Path) -> io::Result<()> {
-    match fs::sync_file(path) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
+    if_found(fs::sync_file(path)).map(drop)
 }

@@ -1,15 +1,14 @@
 //! Appending the leader's batches as they are.
 
-use crate::appending::append::{AppendInfo, header_of, marker_of};
+use crate::appending::append::{AppendInfo, marker_of};
 use crate::appending::queue::{Head, QueuedBatch};
 use crate::core::Log;
 use crate::error::AppendError;
-use crate::reading::walk::place_of;
 use crate::segment::BatchMeta;
 use bytes::Bytes;
 use corelog_base::{LeaderEpoch, Now, Offset, TimestampMs};
 use corelog_record::legacy::{LegacyEntry, LegacyError, is_legacy};
-use corelog_record::{BatchError, BatchView, HEADER_LEN};
+use corelog_record::{BatchError, BatchHeader, BatchView, HEADER_LEN};
 use smallvec::SmallVec;
 
 /// What a follower may append of a fetch response.
@@ -29,12 +28,12 @@ impl FetchedBatches {
     pub fn scan(records: &[u8], mut next: Offset, leader_epoch: LeaderEpoch) -> Self {
         let mut found = Self::default();
         while let Some(rest) = records.get(found.len..) {
-            let Some(batch) = place_of(rest, 0) else {
+            let Some(batch) = BatchMeta::parse(rest) else {
                 // The append says what is wrong with it.
                 found.len += if found.len == 0 && rest.len() >= HEADER_LEN { rest.len() } else { 0 };
                 break;
             };
-            let header = header_of(rest).filter(|_| !is_legacy(rest));
+            let header = BatchHeader::of(rest).filter(|_| !is_legacy(rest));
             if batch.size as usize > rest.len() || header.is_some_and(|header| header.leader_epoch() > leader_epoch) {
                 break;
             }
@@ -63,13 +62,7 @@ fn parse(bytes: &[u8]) -> Result<Option<(BatchMeta, Option<BatchView<'_>>)>, App
             parsed => Some(parsed?),
         }
     };
-    let meta = place_of(bytes, 0).map(|at| BatchMeta {
-        base: at.base,
-        last: at.last,
-        size: at.size,
-        max_timestamp: at.max_timestamp,
-    });
-    Ok(meta.map(|meta| (meta, view)))
+    Ok(BatchMeta::parse(bytes).map(|meta| (meta, view)))
 }
 
 impl Log {

@@ -55,8 +55,6 @@ pub struct QueuedBatch {
     pub aborted: Option<Box<AbortedTxn>>,
 }
 
-impl QueuedBatch {}
-
 /// The first bytes of a batch, which the leader has changed.
 #[derive(Debug)]
 pub enum Head {

@@ -382,7 +382,7 @@ impl Prelude {
         if self.syncs_topic_id {
             corelog_ring::fs::sync_file(&self.dir.join(PARTITION_METADATA))?;
         }
-        self.indexes.iter().try_for_each(write_index)?;
+        self.indexes.iter().try_for_each(|write| write_end(&write.path, &write.bytes, write.at))?;
         if let Some((path, bytes)) = self.snapshot {
             write_snapshot(&path, &bytes)?;
         }
@@ -391,7 +391,7 @@ impl Prelude {
         }
         let segment = self.open.map(|(path, mode)| File::open(&path, mode)).transpose()?;
         // Last, so that no lack of descriptors follows it: cutting the entries again takes one too.
-        self.txn_index.iter().try_for_each(write_index)?;
+        self.txn_index.iter().try_for_each(|write| write_end(&write.path, &write.bytes, write.at))?;
         Ok(segment)
     }
 }
@@ -413,26 +413,24 @@ fn index_writes(segment: &Segment, dir: &Path, all: bool) -> Vec<IndexWrite> {
     writes
 }
 
-/// Writes an index page, and cuts what stood behind it: nothing valid does.
-fn write_index(write: &IndexWrite) -> io::Result<()> {
-    let file = File::open(&write.path, OpenMode::Create)?;
-    file.write_at(&write.bytes, write.at)?;
-    let end = write.at + write.bytes.len() as u64;
+/// Writes an index page or a snapshot, and cuts what stood behind it: nothing valid does.
+fn write_end(path: &Path, bytes: &[u8], at: u64) -> io::Result<()> {
+    let file = File::open(path, OpenMode::Create)?;
+    file.write_at(bytes, at)?;
+    let end = at + bytes.len() as u64;
     // Cutting a file that ends there already would be a change of its inode.
-    if file.len()? == end { Ok(()) } else { disk::cut_auxiliary(&file, &write.path, end) }
+    if file.len()? == end { Ok(()) } else { disk::cut_auxiliary(&file, path, end) }
 }
 
 /// Writes a producer snapshot. A crash may leave a part of it: its checksum tells. Blocking.
 pub(crate) fn write_snapshot(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let file = File::open(path, OpenMode::Create)?;
-    file.write_at(bytes, 0)?;
-    if file.len()? == bytes.len() as u64 { Ok(()) } else { disk::cut_auxiliary(&file, path, bytes.len() as u64) }
+    write_end(path, bytes, 0)
 }
 
 /// Writes what is missing in a segment's index files. Blocking.
 pub(crate) fn write_index_tails(segment: &mut Segment, dir: &Path) -> io::Result<()> {
     for write in index_writes(segment, dir, true) {
-        write_index(&write)?;
+        write_end(&write.path, &write.bytes, write.at)?;
     }
     let lens = (segment.offset_index.tail().len(), segment.time_index.tail().len());
     segment.offset_index.tail_written::<OffsetEntry>(lens.0);

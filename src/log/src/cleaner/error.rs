@@ -4,9 +4,10 @@ use corelog_base::Offset;
 use std::io;
 
 /// See the module.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum CleanError {
     /// A segment holds what cannot be cleaned: the partition is left alone until somebody looks at it.
+    #[error("segment {segment}: {why}")]
     Uncleanable {
         /// The segment.
         segment: Offset,
@@ -14,34 +15,17 @@ pub enum CleanError {
         why: String,
     },
     /// A segment or index could not be read.
-    Read(io::Error),
+    #[error("cannot read a segment: {0}")]
+    Read(#[source] io::Error),
     /// The new segment could not be written, synced or renamed.
-    Write(io::Error),
+    #[error("cannot write the compacted segment: {0}")]
+    Write(#[source] io::Error),
 }
 
 impl CleanError {
     /// Something in `segment` that is not as it must be.
     pub fn uncleanable(segment: Offset, why: impl ToString) -> Self {
         Self::Uncleanable { segment, why: why.to_string() }
-    }
-}
-
-impl std::fmt::Display for CleanError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Uncleanable { segment, why } => write!(f, "segment {segment}: {why}"),
-            Self::Read(error) => write!(f, "cannot read a segment: {error}"),
-            Self::Write(error) => write!(f, "cannot write the compacted segment: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for CleanError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Read(error) | Self::Write(error) => Some(error),
-            Self::Uncleanable { .. } => None,
-        }
     }
 }
 

@@ -6,7 +6,6 @@ use crate::format::files::{CLEANED_SUFFIX, FileKind};
 use crate::format::index::{Entry, Index, OffsetEntry, TimeEntry};
 use crate::format::scan::Scanner;
 use crate::format::txn_index::AbortedTxn;
-use crate::reading::walk::place_of;
 use crate::removal::replace::{ClosedSegment, Replacement, remove_cleaned, with_suffix};
 use crate::segment::{BatchMeta, Segment, TxnIndexState};
 use corelog_base::{Offset, TimestampMs};
@@ -73,9 +72,9 @@ impl Output {
         let written = if self.passing { self.file.write_at_passing(bytes, at) } else { self.file.write_at(bytes, at) };
         written.map_err(CleanError::Write)?;
         let mut rest = bytes;
-        while let Some((meta, behind)) = meta_of(rest) {
+        while let Some(meta) = BatchMeta::parse(rest).filter(|meta| meta.size as usize <= rest.len()) {
             self.segment.batch_written(&meta, self.interval);
-            rest = behind;
+            rest = &rest[meta.size as usize..];
         }
         if self.segment.offset_index.page_due() || self.segment.time_index.page_due() {
             self.write_indexes().map_err(CleanError::Write)?;
@@ -140,11 +139,4 @@ fn write_tail<E: Entry>(file: &File, index: &mut Index) -> io::Result<()> {
 
 fn cleaned(dir: &Path, base: Offset, kind: FileKind) -> PathBuf {
     with_suffix(kind.path(dir, base), CLEANED_SUFFIX)
-}
-
-/// The batch in front of `bytes`, and what follows it.
-fn meta_of(bytes: &[u8]) -> Option<(BatchMeta, &[u8])> {
-    let place = place_of(bytes, 0)?;
-    let meta = BatchMeta { base: place.base, last: place.last, size: place.size, max_timestamp: place.max_timestamp };
-    Some((meta, bytes.get(place.size as usize..)?))
 }

@@ -186,7 +186,7 @@ impl Round {
                 *source = Some(open_source(&self.plan, segment)?);
             }
             let Some(reading) = source else { break };
-            let base = reading.segment();
+            let base = segment.base;
             let Some(batch) = reading.next()? else {
                 left.pop_front();
                 *source = None;
@@ -329,33 +329,22 @@ impl Round {
     /// The aborted transactions that overlap a range (`UnifiedLog.collectAbortedTransactions`): from the indexes of the
     /// segment that holds `from` and of those after it, until one says that nothing older was open.
     fn aborted_between(&mut self, from: Offset, to: Offset) -> Result<Vec<AbortedTxn>, CleanError> {
-        let indexed = match self.indexed.take() {
-            Some(indexed) => indexed,
-            None => indexed_segments(&self.plan).map_err(CleanError::Read)?,
-        };
+        if self.indexed.is_none() {
+            self.indexed = Some(indexed_segments(&self.plan).map_err(CleanError::Read)?);
+        }
         let first = self.plan.closed.iter().rev().find(|s| s.base <= from).map_or(Offset::ZERO, |s| s.base);
         let mut found = Vec::new();
-        let mut result = Ok(());
-        for base in indexed.iter().filter(|base| **base >= first) {
-            match txn_index::read(&FileKind::TxnIndex.path(&self.plan.dir, *base), *base) {
-                Ok(entries) => {
-                    found.extend(entries.iter().filter(|txn| txn.last >= from && txn.first < to));
-                    if entries.iter().any(|txn| txn.last_stable >= to) {
-                        break;
-                    }
-                }
-                Err(e) if e.kind() == io::ErrorKind::InvalidData => {
-                    result = Err(CleanError::uncleanable(*base, e));
-                    break;
-                }
-                Err(e) => {
-                    result = Err(CleanError::Read(e));
-                    break;
-                }
+        for &base in self.indexed.iter().flatten().filter(|base| **base >= first) {
+            let entries = match txn_index::read(&FileKind::TxnIndex.path(&self.plan.dir, base), base) {
+                Err(e) if e.kind() == io::ErrorKind::InvalidData => return Err(CleanError::uncleanable(base, e)),
+                read => read.map_err(CleanError::Read)?,
+            };
+            found.extend(entries.iter().filter(|txn| txn.last >= from && txn.first < to));
+            if entries.iter().any(|txn| txn.last_stable >= to) {
+                break;
             }
         }
-        self.indexed = Some(indexed);
-        result.map(|()| found)
+        Ok(found)
     }
 }
 

@@ -47,11 +47,6 @@ impl Source {
         Self { segment, file, end, position: 0, window: Vec::new(), at: 0, len: 0, window_bytes }
     }
 
-    /// The segment's base offset.
-    pub fn segment(&self) -> Offset {
-        self.segment
-    }
-
     /// The next batch; `None` at the end.
     pub fn next(&mut self) -> Result<Option<Found<'_>>, CleanError> {
         if self.position >= self.end {

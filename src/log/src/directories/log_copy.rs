@@ -231,10 +231,7 @@ impl LogCopy {
     fn copy_file(&self, from: &Path) -> Result<(), CopyError> {
         let to = self.path.join(from.file_name().unwrap_or_default());
         disk::delete_auxiliary(&to)?;
-        let bytes = match fs::read(from) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            read => read.map_err(CopyError::Source)?,
-        };
+        let Some(bytes) = files::if_found(fs::read(from)).map_err(CopyError::Source)? else { return Ok(()) };
         let file = File::open(&to, OpenMode::CreateNew)?;
         file.write_at(&bytes, 0)?;
         Ok(file.sync_data()?)

@@ -62,6 +62,14 @@ pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// The partition's topic id.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 
+/// `None` where the file or directory does not exist.
+pub(crate) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
 /// Writes `partition.metadata` (`PartitionMetadataFile`). Blocking. Not made durable: the log's first flush does that,
 /// so that a thousand partitions are created without as many fsyncs. Where a power cut comes first, the metadata says
 /// whose the directory is ([`is_partition_metadata_lost`]).
@@ -80,11 +88,7 @@ fn partition_metadata(topic_id: Uuid) -> String {
 
 /// True when `partition.metadata` is there with nothing in it: a power cut came before it was flushed. Blocking.
 pub fn is_partition_metadata_lost(dir: &Path) -> io::Result<bool> {
-    match fs::read(&dir.join(PARTITION_METADATA)) {
-        Ok(bytes) => Ok(bytes.iter().all(|b| *b == 0)),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(e) => Err(e),
-    }
+    Ok(if_found(fs::read(&dir.join(PARTITION_METADATA)))?.is_some_and(|bytes| bytes.iter().all(|b| *b == 0)))
 }
 
 /// Reads `partition.metadata`; `None` when there is none, or a power cut left it empty. Blocking.
@@ -93,12 +97,11 @@ pub fn is_partition_metadata_lost(dir: &Path) -> io::Result<bool> {
 /// `InvalidData` when the file is not as Kafka writes it.
 pub fn read_partition_metadata(dir: &Path) -> io::Result<Option<Uuid>> {
     let path = dir.join(PARTITION_METADATA);
-    let text = match fs::read(&path) {
-        Ok(bytes) if bytes.iter().all(|b| *b == 0) => return Ok(None),
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(e) => return Err(e),
-    };
+    let bytes = if_found(fs::read(&path))?.unwrap_or_default();
+    if bytes.iter().all(|b| *b == 0) {
+        return Ok(None);
+    }
+    let text = String::from_utf8_lossy(&bytes);
     let mut lines = text.lines();
     let version = lines.next().and_then(|l| l.strip_prefix("version: "));
     let id = lines.next().and_then(|l| l.strip_prefix("topic_id: ")).and_then(Uuid::parse);

@@ -3,8 +3,9 @@
 //! page; what is in the file is searched there, page by page, so that an index costs no memory but its tail.
 
 use corelog_base::{Offset, TimestampMs};
-use corelog_ring::file::File;
+use corelog_ring::file::{File, OpenMode};
 use std::io;
+use std::path::Path;
 
 /// Bytes of tail after which a page is due to be written.
 pub const PAGE: usize = 4096;
@@ -194,12 +195,6 @@ pub async fn floor_in_file<E: Entry>(
     Ok(found)
 }
 
-/// The first entry of an index file.
-pub async fn first_in_file<E: Entry>(file: &File, base: Offset) -> io::Result<Option<E>> {
-    let bytes = file.read(0, E::SIZE).await?;
-    Ok((bytes.len() == E::SIZE).then(|| E::parse(&bytes, base)))
-}
-
 /// The last of the first `entries` entries of an index file.
 pub async fn last_in_file<E: Entry>(file: &File, entries: u32, base: Offset) -> io::Result<Option<E>> {
     let Some(last) = (entries as usize).checked_sub(1) else { return Ok(None) };
@@ -207,10 +202,17 @@ pub async fn last_in_file<E: Entry>(file: &File, entries: u32, base: Offset) -> 
     Ok((bytes.len() == E::SIZE).then(|| E::parse(&bytes, base)))
 }
 
+/// The same for a file that is not open. Blocking.
+pub(crate) fn last_entry<E: Entry>(path: &Path, entries: u32, base: Offset) -> io::Result<Option<E>> {
+    let Some(last) = entries.checked_sub(1) else { return Ok(None) };
+    let mut bytes = vec![0; E::SIZE];
+    let n = File::open(path, OpenMode::Read)?.read_at(&mut bytes, u64::from(last) * E::SIZE as u64)?;
+    Ok((n == E::SIZE).then(|| E::parse(&bytes, base)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use corelog_ring::file::OpenMode;
     use corelog_ring::runtime::block_on_test;
 
     #[test]

@@ -1,37 +1,32 @@
 //! Going through a segment file from front to back, blocking: for recovery and for rebuilding state.
 
-use crate::appending::append::header_of;
 use crate::segment::BatchMeta;
+use corelog_base::Offset;
 use corelog_record::header::{CRC_FROM, HEADER_LEN, MAGIC_AT, MAGIC_V2};
 use corelog_record::legacy::{LegacyEntry, is_legacy};
 use corelog_record::{BatchHeader, BatchView};
-use corelog_ring::file::File;
+use corelog_ring::file::{File, OpenMode};
 use std::io;
+use std::path::Path;
 
 /// What a scan reads at once. A larger batch is checked in pieces: memory does not grow with what a length claims.
 const WINDOW: usize = 256 * 1024;
 
 /// Why the bytes at some position are no sound batch. The log ends before them.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsound {
     /// The file ends inside the batch: a torn write.
+    #[error("the file ends inside a batch")]
     Torn,
     /// Length, magic or checksum are wrong.
+    #[error("{0}")]
     Corrupt(&'static str),
     /// The offset or epoch does not follow on what stands before.
+    #[error("{0}")]
     OutOfOrder(&'static str),
     /// Only zeros follow: space that was preallocated and never written.
+    #[error("only zeros follow")]
     Zeros,
-}
-
-impl std::fmt::Display for Unsound {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Torn => f.write_str("the file ends inside a batch"),
-            Self::Corrupt(what) | Self::OutOfOrder(what) => f.write_str(what),
-            Self::Zeros => f.write_str("only zeros follow"),
-        }
-    }
 }
 
 /// One batch that a scan came to.
@@ -68,6 +63,11 @@ impl Scanner {
         Self { file, end, position, check_crc, read_ahead: WINDOW, window: Vec::new(), window_at: 0, window_len: 0 }
     }
 
+    /// Opens a segment file to read the heads in its first `size` bytes.
+    pub(crate) fn open(path: &Path, size: u32) -> io::Result<Self> {
+        Ok(Self::new(File::open(path, OpenMode::Read)?, 0, size.into(), false))
+    }
+
     /// For a scan that ends after a batch or two.
     pub fn without_read_ahead(self) -> Self {
         Self { read_ahead: 0, ..self }
@@ -99,6 +99,15 @@ impl Scanner {
         Ok(Some(scanned(bytes, position, size, fits).ok_or(Unsound::Torn)))
     }
 
+    /// The last offset before the end, or before the first unsound batch.
+    pub(crate) fn last_offset(mut self) -> io::Result<Option<Offset>> {
+        let mut last = None;
+        while let Some(Ok(batch)) = self.next()? {
+            last = Some(batch.meta.last);
+        }
+        Ok(last)
+    }
+
     /// The size of the batch at the position, if its head is sound and it ends within `left` bytes.
     fn head(&self, left: u64) -> Result<u32, Unsound> {
         let bytes = self.here();
@@ -108,7 +117,7 @@ impl Scanner {
                 .map_err(|_| Unsound::Corrupt("invalid header in a message of format 0 or 1"))?
                 .size
         } else if magic as i8 == MAGIC_V2 {
-            let header = header_of(bytes).ok_or(Unsound::Torn)?;
+            let header = BatchHeader::of(bytes).ok_or(Unsound::Torn)?;
             header.size().ok_or(Unsound::Corrupt("invalid batch length"))?
         } else {
             return Err(Unsound::Corrupt("the magic byte is wrong"));
@@ -117,7 +126,7 @@ impl Scanner {
     }
 
     fn control(&self) -> bool {
-        header_of(self.here()).is_some_and(|h| h.magic() == MAGIC_V2 && h.is_control())
+        BatchHeader::of(self.here()).is_some_and(|h| h.magic() == MAGIC_V2 && h.is_control())
     }
 
     fn here(&self) -> &[u8] {
@@ -148,7 +157,7 @@ impl Scanner {
     }
 
     fn crc_in_pieces(&self, size: u32) -> io::Result<bool> {
-        let Some(header) = header_of(self.here()).filter(|h| h.magic() == MAGIC_V2) else {
+        let Some(header) = BatchHeader::of(self.here()).filter(|h| h.magic() == MAGIC_V2) else {
             // An old entry of such a size: rare enough to be read whole.
             let mut bytes = vec![0; size as usize];
             let n = self.file.read_at(&mut bytes, self.position)?;
@@ -171,18 +180,10 @@ impl Scanner {
 }
 
 fn scanned(bytes: &[u8], position: u64, size: u32, whole: bool) -> Option<Scanned<'_>> {
+    let meta = BatchMeta::parse(bytes)?;
     if is_legacy(bytes) {
-        let entry = LegacyEntry::parse_head(bytes).ok()?;
-        let meta = BatchMeta { base: entry.offset, last: entry.offset, size, max_timestamp: entry.timestamp };
         return Some(Scanned { position, size, header: None, meta, whole: None });
     }
-    let header = header_of(bytes)?;
-    let meta = BatchMeta {
-        base: header.base_offset(),
-        last: header.last_offset(),
-        size,
-        max_timestamp: header.max_timestamp(),
-    };
     let whole = if whole { BatchView::parse(bytes).ok() } else { None };
-    Some(Scanned { position, size, header: Some(header), meta, whole })
+    Some(Scanned { position, size, header: BatchHeader::of(bytes).copied(), meta, whole })
 }

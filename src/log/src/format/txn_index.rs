@@ -1,6 +1,7 @@
 //! The transaction index beside a segment (`.txnindex`, `TransactionIndex`): the aborted transactions whose markers
 //! stand in the segment, by ascending marker.
 
+use crate::format::files::if_found;
 use corelog_base::{Offset, ProducerId};
 use corelog_ring::fs;
 use std::io;
@@ -68,11 +69,7 @@ pub fn decode(bytes: &[u8], base: Offset) -> Option<Vec<AbortedTxn>> {
 /// # Errors
 /// `InvalidData`, naming the file, when it is malformed.
 pub fn read(path: &Path, base: Offset) -> io::Result<Vec<AbortedTxn>> {
-    let bytes = match fs::read(path) {
-        Ok(bytes) => bytes,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(e) => return Err(e),
-    };
+    let bytes = if_found(fs::read(path))?.unwrap_or_default();
     decode(&bytes, base).ok_or_else(|| {
         io::Error::new(io::ErrorKind::InvalidData, format!("the transaction index {} is malformed", path.display()))
     })

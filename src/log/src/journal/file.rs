@@ -34,22 +34,14 @@ pub fn is_journal_file(name: &str) -> bool {
 }
 
 /// Why a commit is not durable.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("cannot write the journal: {0}")]
 pub enum JournalError {
     /// Space or file descriptors are lacking. The logs can still be flushed one by one.
     Unavailable(io::Error),
     /// The log directory has to fail.
     Failed(io::Error),
 }
-
-impl std::fmt::Display for JournalError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (Self::Unavailable(error) | Self::Failed(error)) = self;
-        write!(f, "cannot write the journal: {error}")
-    }
-}
-
-impl std::error::Error for JournalError {}
 
 impl From<io::Error> for JournalError {
     fn from(error: io::Error) -> Self {

@@ -1,7 +1,7 @@
 //! The empty file in a partition's directory that makes journal entries for one segment valid. Blocking.
 
 use crate::appending::flush::sync_if_there;
-use crate::format::files::{DELETED_SUFFIX, FileKind};
+use crate::format::files::{DELETED_SUFFIX, FileKind, if_found};
 use crate::removal::disk;
 use corelog_base::Offset;
 use corelog_ring::file::{File, OpenMode};
@@ -66,10 +66,7 @@ impl Marker {
 
     /// Revokes the markers in `dir`, if it exists, of the segments that will change.
     pub fn revoke_in(dir: &Path, will_change: impl Fn(Offset) -> bool) -> io::Result<()> {
-        let entries = match fs::list_dir(dir, |_| false) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            entries => entries?,
-        };
+        let entries = if_found(fs::list_dir(dir, |_| false))?.unwrap_or_default();
         let markers = entries.iter().filter_map(|entry| Self::parse(&entry.name));
         markers.filter(|marker| will_change(marker.segment)).try_for_each(|marker| marker.revoke(dir))
     }

@@ -67,8 +67,10 @@ impl AbortedLookup {
     pub async fn run(self) -> io::Result<Vec<(i64, i64)>> {
         runtime::blocking(move || {
             let mut found = self.read()?;
-            if let Some(range) = self.range.filter(|_| found.len() > UNBOUNDED_LIST_MAX) {
-                let end = end_offset(range)?;
+            if let Some(FileRange { file, position, len, .. }) = self.range.filter(|_| found.len() > UNBOUNDED_LIST_MAX)
+            {
+                let last = Scanner::new(file, position, position + u64::from(len), false).last_offset()?;
+                let end = last.map_or(Offset::ZERO, |last| last.plus(1));
                 found.retain(|(_, first)| *first < end.0);
             }
             Ok(found)
@@ -95,16 +97,6 @@ impl AbortedLookup {
         }
         Ok(found)
     }
-}
-
-/// The offset after the last whole batch. Blocking.
-fn end_offset(range: FileRange) -> io::Result<Offset> {
-    let mut scanner = Scanner::new(range.file, range.position, range.position + u64::from(range.len), false);
-    let mut end = Offset::ZERO;
-    while let Some(Ok(batch)) = scanner.next()? {
-        end = batch.meta.last.plus(1);
-    }
-    Ok(end)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use crate::core::Log;
 use crate::error::ReadError;
 use crate::format::files::FileKind;
-use crate::format::index::{OffsetEntry, first_in_file, floor_in_file};
+use crate::format::index::{OffsetEntry, floor_in_file, last_in_file};
 use crate::reading::hints::IndexPage;
 use crate::reading::range::FileRange;
 use crate::reading::walk::{BatchPlace, Walk, place_of};
@@ -112,7 +112,7 @@ impl SegmentView {
         // Where all entries are behind the offset the first has to be a true one.
         let entry = match floor {
             Some(entry) => Some(entry),
-            None => first_in_file::<OffsetEntry>(file, self.base).await?,
+            None => last_in_file::<OffsetEntry>(file, 1, self.base).await?,
         };
         self.index = Some(index);
         let is_true = match entry {

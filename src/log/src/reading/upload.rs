@@ -146,12 +146,8 @@ impl UploadSource {
     }
 
     fn records_end(&self, log: &File, from: u32) -> io::Result<Offset> {
-        let (mut scanner, mut end) =
-            (Scanner::new(log.clone(), from.min(self.size).into(), self.size.into(), false), self.base);
-        while let Some(Ok(batch)) = scanner.next()? {
-            end = Offset(batch.meta.last.0.saturating_add(1));
-        }
-        Ok(end)
+        let last = Scanner::new(log.clone(), from.min(self.size).into(), self.size.into(), false).last_offset()?;
+        Ok(last.map_or(self.base, |last| Offset(last.0.saturating_add(1))))
     }
 
     /// For a snapshot that is missing or malformed.

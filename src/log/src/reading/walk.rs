@@ -1,9 +1,8 @@
 //! Steps through the batch headers of a segment file.
 
-use crate::appending::append::header_of;
+use crate::segment::BatchMeta;
 use corelog_base::Offset;
-use corelog_record::header::{HEADER_LEN, MAGIC_AT};
-use corelog_record::legacy::LegacyEntry;
+use corelog_record::header::HEADER_LEN;
 use corelog_ring::file::File;
 use std::io;
 
@@ -63,13 +62,6 @@ impl Walk {
 
 /// Reads the head of a batch of any format. `None` when there are too few bytes, or they are no head.
 pub(crate) fn place_of(bytes: &[u8], position: u32) -> Option<BatchPlace> {
-    if *bytes.get(MAGIC_AT)? < 2 {
-        let entry = LegacyEntry::parse_head(bytes).ok()?;
-        let (base, max_timestamp) = (entry.offset, entry.timestamp);
-        return Some(BatchPlace { base, last: base, position, size: entry.size as u32, max_timestamp });
-    }
-    let header = header_of(bytes)?;
-    let size = u32::try_from(header.size()?).ok()?;
-    let (base, last) = (header.base_offset(), header.last_offset());
-    Some(BatchPlace { base, last, position, size, max_timestamp: header.max_timestamp() })
+    let BatchMeta { base, last, size, max_timestamp } = BatchMeta::parse(bytes)?;
+    Some(BatchPlace { base, last, position, size, max_timestamp })
 }

@@ -10,7 +10,6 @@ use crate::format::scan::Scanner;
 use crate::removal::disk;
 use crate::segment::Segment;
 use corelog_base::{Offset, TimestampMs};
-use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
 use std::collections::BTreeSet;
 use std::io;
@@ -146,7 +145,7 @@ impl Mending {
 /// A closed segment with its indexes in memory. `InvalidData` if a batch header is damaged. Blocking.
 pub(crate) fn build_indexes(dir: &Path, base: Offset, size: u32, interval: u32) -> io::Result<Segment> {
     let mut segment = Segment::new(base, TimestampMs::NONE);
-    let mut scanner = Scanner::new(File::open(&segment.path(dir), OpenMode::Read)?, 0, size.into(), false);
+    let mut scanner = Scanner::open(&segment.path(dir), size)?;
     while let Some(batch) = scanner.next()? {
         let batch = batch.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why.to_string()))?;
         segment.batch_written(&batch.meta, interval);

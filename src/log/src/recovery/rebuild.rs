@@ -3,7 +3,7 @@
 use crate::appending::append::replay_producer;
 use crate::format::epochs::{EpochStart, Epochs};
 use crate::format::files::FileKind;
-use crate::format::index::{Entry, Index, OffsetEntry, TimeEntry};
+use crate::format::index::{Index, OffsetEntry, TimeEntry, last_entry};
 use crate::format::scan::{Scanned, Scanner, Unsound};
 use crate::format::snapshot;
 use crate::producers::Producers;
@@ -113,13 +113,6 @@ fn last_entries(dir: &Path, base: Offset, found: &FoundSegment) -> io::Result<La
     let offset = last_entry::<OffsetEntry>(&FileKind::OffsetIndex.path(dir, base), entries.0, base)?;
     let time = last_entry::<TimeEntry>(&FileKind::TimeIndex.path(dir, base), entries.1, base)?;
     Ok((entries, offset, time))
-}
-
-fn last_entry<E: Entry>(path: &Path, entries: u32, base: Offset) -> io::Result<Option<E>> {
-    let Some(last) = entries.checked_sub(1) else { return Ok(None) };
-    let mut bytes = vec![0; E::SIZE];
-    let n = File::open(path, OpenMode::Read)?.read_at(&mut bytes, u64::from(last) * E::SIZE as u64)?;
-    Ok((n == E::SIZE).then(|| E::parse(&bytes, base)))
 }
 
 /// What a batch must follow on.
@@ -343,8 +336,7 @@ pub(crate) fn read_epochs(dir: &Path, segments: &[Segment], end: Offset) -> io::
     let mut starts: BTreeMap<LeaderEpoch, Offset> = BTreeMap::new();
     for segment in segments.iter().rev().filter(|segment| segment.written.size > 0 && segment.base < end) {
         let next_begins_in = starts.keys().next().copied();
-        let file = File::open(&segment.path(dir), OpenMode::Read)?;
-        let mut scanner = Scanner::new(file, 0, u64::from(segment.written.size), false);
+        let mut scanner = Scanner::open(&segment.path(dir), segment.written.size)?;
         while let Some(Ok(batch)) = scanner.next()?
             && batch.meta.base < end
         {
@@ -415,8 +407,7 @@ impl ProducerReplay {
     pub fn read(&mut self, dir: &Path, segments: &[Segment]) -> io::Result<()> {
         let from = self.from;
         for segment in segments.iter().filter(|s| s.written.next > from && s.written.size > 0) {
-            let file = File::open(&segment.path(dir), OpenMode::Read)?;
-            let mut scanner = Scanner::new(file, 0, u64::from(segment.written.size), false);
+            let mut scanner = Scanner::open(&segment.path(dir), segment.written.size)?;
             while let Some(Ok(batch)) = scanner.next()? {
                 self.add(&batch);
             }
@@ -426,15 +417,8 @@ impl ProducerReplay {
 
     /// Adds the next batch, unless the snapshot covers it.
     pub fn add(&mut self, batch: &Scanned<'_>) {
-        if batch.meta.base < self.from {
-            return;
-        }
-        match (&batch.whole, &batch.header) {
-            (Some(whole), _) => _ = replay_producer(&mut self.producers, whole),
-            (None, Some(header)) if header.has_producer() && !header.is_control() => {
-                self.producers.append(header, header.base_offset(), header.max_timestamp());
-            }
-            _ => {}
+        if batch.meta.base >= self.from {
+            replay_producer(&mut self.producers, batch);
         }
     }
 }

@@ -4,8 +4,8 @@
 //! answered, so after a stop a producer may retry one that the snapshot lacks. It would get
 //! OUT_OF_ORDER_SEQUENCE_NUMBER, which is fatal to librdkafka.
 
-use crate::appending::append::header_of;
 use crate::format::files::FileKind;
+use crate::format::index::{Entry, OffsetEntry};
 use crate::producers::Producers;
 use crate::segment::Segment;
 use corelog_base::TimestampMs;
@@ -20,8 +20,6 @@ use std::path::Path;
 const WRITTEN_WITHIN_MS: i64 = 15 * 60_000;
 /// What one log may cost a start.
 const HEADERS_MAX: usize = 256;
-/// A relative offset and a position.
-const INDEX_ENTRY_BYTES: usize = 8;
 
 /// Walks back, from one entry of the offset index to the one before, until no producer lacks a batch.
 pub(crate) fn restore(dir: &Path, segments: &[Segment], producers: &mut Producers, now: TimestampMs) -> io::Result<()> {
@@ -48,10 +46,10 @@ fn last_positions(index: &Path) -> io::Result<Vec<u64>> {
     if !fs::exists(index) {
         return Ok(Vec::new());
     }
-    let (file, mut bytes) = (File::open(index, OpenMode::Read)?, [0; HEADERS_MAX * INDEX_ENTRY_BYTES]);
+    let (file, mut bytes) = (File::open(index, OpenMode::Read)?, [0; HEADERS_MAX * OffsetEntry::SIZE]);
     let from = file.len()?.saturating_sub(bytes.len() as u64);
     let read = file.read_at(&mut bytes, from)?;
-    let positions = bytes[..read].chunks_exact(INDEX_ENTRY_BYTES).filter_map(|entry| entry.last_chunk::<4>());
+    let positions = bytes[..read].chunks_exact(OffsetEntry::SIZE).filter_map(|entry| entry.last_chunk::<4>());
     Ok(positions.map(|position| u64::from(u32::from_be_bytes(*position))).collect())
 }
 
@@ -59,10 +57,10 @@ fn read_headers(file: &File, mut position: u64, end: u64, count_max: usize) -> i
     let (mut headers, mut bytes) = (Vec::new(), [0; HEADER_LEN]);
     while position < end && headers.len() < count_max {
         let read = file.read_at(&mut bytes, position)?;
-        let Some(header) = header_of(&bytes[..read]).filter(|header| header.magic() == MAGIC_V2) else { break };
+        let Some(header) = BatchHeader::of(&bytes[..read]).filter(|header| header.magic() == MAGIC_V2) else { break };
         let Some(size) = header.size() else { break };
         position += size as u64;
-        headers.push(header);
+        headers.push(*header);
     }
     Ok(headers)
 }

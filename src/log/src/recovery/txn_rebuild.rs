@@ -8,7 +8,6 @@ use crate::recovery::rebuild::replay_producers;
 use crate::removal::disk;
 use crate::segment::{Segment, TxnIndexState};
 use corelog_base::Offset;
-use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
 use std::io;
 use std::path::Path;
@@ -51,8 +50,8 @@ pub(super) fn rebuild(
     let path = FileKind::TxnIndex.path(dir, segment.base);
     let mut aborted = read_or_empty(dir, segment.base)?;
     aborted.retain(|txn| Some(txn.last) < flushed_before);
-    let found = aborted_in(scan(dir, segment)?, dir, before, snapshots, segment.base)?;
-    aborted.extend(found);
+    let scanner = Scanner::open(&segment.path(dir), segment.written.size)?;
+    aborted.extend(aborted_in(scanner, dir, before, snapshots, segment.base)?);
     aborted.sort_by_key(|txn| txn.last);
     aborted.dedup_by_key(|txn| txn.last);
     segment.txn_index = TxnIndexState::Entries(u32::try_from(aborted.len()).unwrap_or(u32::MAX));
@@ -81,20 +80,9 @@ pub(super) fn aborted_in(
 ) -> io::Result<Vec<AbortedTxn>> {
     let (mut producers, mut aborted) = (replay_producers(dir, before, snapshots, base)?, Vec::new());
     while let Some(Ok(batch)) = scanner.next()? {
-        match (batch.whole, batch.header) {
-            (Some(whole), _) => aborted.extend(replay_producer(&mut producers, &whole)),
-            (None, Some(header)) if header.has_producer() && !header.is_control() => {
-                producers.append(&header, header.base_offset(), header.max_timestamp());
-            }
-            _ => {}
-        }
+        aborted.extend(replay_producer(&mut producers, &batch));
     }
     Ok(aborted)
-}
-
-fn scan(dir: &Path, segment: &Segment) -> io::Result<Scanner> {
-    let file = File::open(&segment.path(dir), OpenMode::Read)?;
-    Ok(Scanner::new(file, 0, u64::from(segment.written.size), false))
 }
 
 /// After the segment was cut: entries of markers that are gone go. Gives how many are left.

@@ -7,12 +7,12 @@
 
 use crate::backup::BackupHold;
 use crate::core::Log;
-use crate::format::files::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX};
+use crate::format::files::{CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, if_found};
 use crate::journal::Marker;
 use crate::removal::Reason;
 use crate::removal::disk;
 use crate::segment::Segment;
-use corelog_base::Offset;
+use corelog_base::{Offset, TimestampMs};
 use corelog_ring::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -117,10 +117,7 @@ impl Step {
     pub(crate) fn perform(&self) -> io::Result<()> {
         match self {
             Self::Rename(from, to) => disk::rename(from, to),
-            Self::RenameIfThere(from, to) => match disk::rename(from, to) {
-                Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-                other => other,
-            },
+            Self::RenameIfThere(from, to) => if_found(disk::rename(from, to)).map(drop),
             Self::MarkDeleted(path, reason) => disk::mark_deleted(path, *reason).map(drop),
             Self::SyncDir(dir) => fs::sync_dir(dir),
         }
@@ -156,6 +153,11 @@ impl Log {
     /// Where the segment begins that is appended to.
     pub fn active_base(&self) -> Offset {
         self.active().base
+    }
+
+    /// The latest time at which the segment with `offset` may have been closed. `None` for the active one.
+    pub fn closed_at(&self, offset: Offset) -> Option<TimestampMs> {
+        self.segments.get(self.segment_index(offset) + 1).map(|next| next.written.created)
     }
 
     /// Changes whenever a segment's files are exchanged. What was found out in files holds if this is the same before

@@ -117,7 +117,7 @@ impl Log {
     }
 
     fn remove_from(&mut self, target: Offset, disposal: Disposal) -> io::Result<bool> {
-        self.assert_no_job("truncated")?;
+        self.assert_no_job()?;
         self.queue.clear();
         self.reset_accepted();
         if target >= self.written_offset() {
@@ -210,7 +210,7 @@ impl Log {
 
     /// Leaves an empty segment at `offset`, which has no file yet.
     fn remove_all_segments(&mut self, offset: Offset, disposal: Disposal) -> io::Result<()> {
-        self.assert_no_job("truncated")?;
+        self.assert_no_job()?;
         self.queue.clear();
         self.revoke_journal_marker()?;
         let mut remover = Remover::new(&self.dir, &self.partition, disposal);
@@ -244,10 +244,10 @@ impl Log {
         later.try_for_each(|offset| disk::delete_auxiliary(&FileKind::Snapshot.path(&self.dir, offset)))
     }
 
-    fn assert_no_job(&self, what: &str) -> io::Result<()> {
+    fn assert_no_job(&self) -> io::Result<()> {
         if self.writing || self.flushing || self.replacing {
             return Err(io::Error::other(format!(
-                "{}: cannot be {what} while I/O on the log is in progress",
+                "{}: cannot be truncated while I/O on the log is in progress",
                 self.partition
             )));
         }

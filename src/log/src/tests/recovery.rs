@@ -229,7 +229,7 @@ fn time_based_rolls_go_on_after_a_restart() {
     assert_eq!(log.segment_count(), 1);
     append(&mut log, batch(1, 5, 1001));
     assert_eq!(log.segment_count(), 2);
-    assert_eq!(log.active_max_timestamp(), TimestampMs(NOW_MS + 1001));
+    assert_eq!(log.active().written.max_time.timestamp, TimestampMs(NOW_MS + 1001));
 }
 
 /// A device that fails, or loses its power, may keep a later segment and lose the end of an earlier one, or all of it.
