@@ -81,7 +81,7 @@ fn ask(
         Some(refusal) => Err(Answer::Refused(refusal)),
         None => {
             let key = Key::new(group, id);
-            Ok(ask_share_state(&ctx.shard, &key.clone(), request(key)))
+            Ok(ask_share_state(&ctx.shard, request(key)))
         }
     };
     Box::pin(async move {

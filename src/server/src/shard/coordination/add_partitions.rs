@@ -2,7 +2,7 @@
 //! `AddPartitionsToTxnManager`).
 
 use super::batch_queue::Batched;
-use super::channel::{Call, Channels};
+use super::channel::{Call, Channels, call_broker};
 use super::{CoordinationChannels, PartitionErrors, by_topic, remote_leader};
 use crate::shard::Shard;
 use corelog_base::topic::TRANSACTION_STATE_TOPIC;
@@ -43,12 +43,7 @@ async fn add_partitions_once(shard: &Rc<Shard>, add: Add) -> Result<PartitionErr
     });
     let id = id.ok_or(ErrorCode::CoordinatorNotAvailable)?;
     if let Some(coordinator) = remote_leader(shard, &id) {
-        return shard
-            .coordinators
-            .channels
-            .call_broker(shard, coordinator, add)
-            .await
-            .map_err(|_| ErrorCode::NetworkException);
+        return call_broker(shard, coordinator, add).await.map_err(|_| ErrorCode::NetworkException);
     }
     let ask =
         move |owner: Rc<Shard>| owner.coordinators.ask::<Transactions>(&owner, &id, Request::Add(add), owner.now());

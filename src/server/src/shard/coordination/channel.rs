@@ -36,42 +36,34 @@ pub(super) trait Call: Batched + Sized + 'static {
 }
 
 /// The open channels of one kind.
-pub(super) struct Channels<C: Call>(RefCell<BTreeMap<BrokerId, Rc<Channel<C>>>>);
+pub(super) type Channels<C> = RefCell<BTreeMap<BrokerId, Rc<Channel<C>>>>;
 
-impl<C: Call> Default for Channels<C> {
-    fn default() -> Self {
-        Self(RefCell::default())
-    }
-}
-
-struct Channel<C: Call> {
+pub(super) struct Channel<C: Call> {
     queue: RefCell<BatchQueue<C, Sender<C::Reply>>>,
     queued: Event,
 }
 
-impl CoordinationChannels {
-    /// Queues `call` for `broker`. The receiver fails if no response arrives; the call may still have taken effect.
-    pub(super) fn call_broker<C: Call>(&self, shard: &Rc<Shard>, broker: BrokerId, call: C) -> Receiver<C::Reply> {
-        let (sender, receiver) = local::oneshot();
-        let Some(node) = unfenced_node(shard, broker) else { return receiver };
-        let channels = &C::channels(self).0;
-        let open = channels.borrow().get(&broker).cloned();
-        let is_new = open.is_none();
-        let channel = open.unwrap_or_else(|| Rc::new(Channel { queue: RefCell::default(), queued: Event::default() }));
-        channel.queue.borrow_mut().push(call, sender);
-        channel.queued.notify();
-        if is_new {
-            channels.borrow_mut().insert(broker, channel.clone());
-            let shard = shard.clone();
-            runtime::spawn(async move {
-                let ended = or(shard.until_stopping(), until_node_is_gone(&shard, &node));
-                or(ended, channel.run(&shard, &node)).await;
-                C::channels(&shard.coordinators.channels).0.borrow_mut().remove(&broker);
-            })
-            .detach();
-        }
-        receiver
+/// Queues `call` for `broker`. The receiver fails if no response arrives; the call may still have taken effect.
+pub(super) fn call_broker<C: Call>(shard: &Rc<Shard>, broker: BrokerId, call: C) -> Receiver<C::Reply> {
+    let (sender, receiver) = local::oneshot();
+    let Some(node) = unfenced_node(shard, broker) else { return receiver };
+    let channels = C::channels(&shard.coordinators.channels);
+    let open = channels.borrow().get(&broker).cloned();
+    let is_new = open.is_none();
+    let channel = open.unwrap_or_else(|| Rc::new(Channel { queue: RefCell::default(), queued: Event::default() }));
+    channel.queue.borrow_mut().push(call, sender);
+    channel.queued.notify();
+    if is_new {
+        channels.borrow_mut().insert(broker, channel.clone());
+        let shard = shard.clone();
+        runtime::spawn(async move {
+            let ended = or(shard.until_stopping(), until_node_is_gone(&shard, &node));
+            or(ended, channel.run(&shard, &node)).await;
+            C::channels(&shard.coordinators.channels).borrow_mut().remove(&broker);
+        })
+        .detach();
     }
+    receiver
 }
 
 fn unfenced_node(shard: &Shard, broker: BrokerId) -> Option<Node> {

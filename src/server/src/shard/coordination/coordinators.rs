@@ -23,15 +23,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// The coordinators of one kind on one core, by partition.
-pub struct Family<M: Machine> {
-    running: RefCell<BTreeMap<TopicIdPartition, (LeaderEpoch, Rc<Coordinator<M>>)>>,
-}
-
-impl<M: Machine> Default for Family<M> {
-    fn default() -> Self {
-        Self { running: RefCell::default() }
-    }
-}
+pub type Family<M> = RefCell<BTreeMap<TopicIdPartition, (LeaderEpoch, Rc<Coordinator<M>>)>>;
 
 /// All coordinators of one core.
 #[derive(Default)]
@@ -76,9 +68,7 @@ impl Hosted for Groups {
     fn config(shard: &Shard, name: String) -> CoordinatorConfig<GroupConfig> {
         let settings = &shard.shared.config.groups;
         let machine = group_numbers(shard);
-        let commit_timeout = Duration::from_millis(u64::try_from(settings.offsets_commit_timeout_ms).unwrap_or(0));
-        let budget = shard.shared.state_budget.clone();
-        CoordinatorConfig { name, compression: machine.compression, machine, commit_timeout, random, budget }
+        coordinator_config(shard, name, settings.offsets_commit_timeout_ms, machine.compression, machine)
     }
 
     fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, scan: RegexScan) {
@@ -103,16 +93,7 @@ impl Hosted for ShareStates {
         let settings = &shard.shared.config.share;
         let codec = i16::try_from(settings.state_topic_compression_codec).ok().and_then(Compression::from_id);
         let machine = ShareStateConfig { updates_per_snapshot: settings.updates_per_snapshot.unsigned_abs() };
-        let commit_timeout = Duration::from_millis(u64::try_from(settings.write_timeout_ms).unwrap_or(0));
-        let compression = codec.unwrap_or(Compression::None);
-        CoordinatorConfig {
-            name,
-            machine,
-            commit_timeout,
-            compression,
-            random,
-            budget: shard.shared.state_budget.clone(),
-        }
+        coordinator_config(shard, name, settings.write_timeout_ms, codec.unwrap_or(Compression::None), machine)
     }
 
     fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, work: ShareWork) {
@@ -146,7 +127,7 @@ impl Coordinators {
         let led: BTreeMap<TopicIdPartition, (LeaderEpoch, Rc<Partition>)> =
             ids.filter_map(|id| shard.partition(&id)).filter_map(|p| Some((p.id, (p.leads()?, p)))).collect();
         let now = shard.now();
-        let running = &M::family(self).running;
+        let running = M::family(self);
         running.borrow_mut().retain(|id, (epoch, coordinator)| {
             // A new epoch fails the appends in flight although they may stay in the log, so the log is loaded again.
             let kept = led.get(id).is_some_and(|(current, _)| current == epoch);
@@ -168,7 +149,7 @@ impl Coordinators {
 
     /// Replaces a running coordinator whose memory may differ from its log.
     fn reload<M: Hosted>(&self, shard: &Rc<Shard>, partition: &Rc<Partition>, epoch: LeaderEpoch) {
-        let running = &M::family(self).running;
+        let running = M::family(self);
         let Some((_, previous)) = running.borrow_mut().remove(&partition.id) else { return };
         tracing::warn!(
             topic = %partition.name.topic, partition = %partition.name,
@@ -183,7 +164,7 @@ impl Coordinators {
     /// Tells the coordinators what has changed, and which topics are gone.
     pub(in crate::shard) fn take_image(&self, shard: &Shard, delta: &MetadataDelta) {
         let image = shard.image();
-        for (_, coordinator) in self.groups.running.borrow().values() {
+        for (_, coordinator) in self.groups.borrow().values() {
             coordinator.take_image(&image, delta);
         }
         let topics: Vec<(String, Uuid)> = delta.deleted_topics().map(|(id, name)| (name.to_string(), id)).collect();
@@ -191,24 +172,23 @@ impl Coordinators {
             return;
         }
         let now = shard.now();
-        for (_, coordinator) in self.groups.running.borrow().values() {
+        for (_, coordinator) in self.groups.borrow().values() {
             coordinator.topics_deleted(&topics, now);
         }
-        for (_, coordinator) in self.share.running.borrow().values() {
+        for (_, coordinator) in self.share.borrow().values() {
             coordinator.topics_deleted(&topics, now);
         }
     }
 
     /// The coordinators of one kind on this core, those too that are loading or have failed.
     pub fn running<M: Hosted>(&self) -> Vec<Rc<Coordinator<M>>> {
-        let running = M::family(self).running.borrow();
-        running.values().map(|(_, coordinator)| coordinator.clone()).collect()
+        M::family(self).borrow().values().map(|(_, coordinator)| coordinator.clone()).collect()
     }
 
     /// The broker's settings have changed: groups go by them from their next step on.
     pub(in crate::shard) fn configure_groups(&self, shard: &Shard) {
         let numbers = group_numbers(shard);
-        for (_, coordinator) in self.groups.running.borrow().values() {
+        for (_, coordinator) in self.groups.borrow().values() {
             coordinator.configure(numbers.clone());
         }
     }
@@ -216,7 +196,7 @@ impl Coordinators {
     /// What transactions may do follows the finalized features.
     pub(in crate::shard) fn configure_transactions(&self, shard: &Shard) {
         let numbers = transaction_numbers(shard);
-        for (_, coordinator) in self.transactions.running.borrow().values() {
+        for (_, coordinator) in self.transactions.borrow().values() {
             coordinator.configure(numbers.clone());
         }
     }
@@ -231,7 +211,7 @@ impl Coordinators {
 
     fn resign_all<M: Hosted>(&self) {
         let now = clock::now();
-        for (_, coordinator) in M::family(self).running.take().into_values() {
+        for (_, coordinator) in M::family(self).take().into_values() {
             coordinator.resign(now);
         }
     }
@@ -245,7 +225,7 @@ impl Coordinators {
         request: M::Request,
         now: Now,
     ) -> Receiver<M::Answer> {
-        if let Some((_, coordinator)) = M::family(self).running.borrow().get(id)
+        if let Some((_, coordinator)) = M::family(self).borrow().get(id)
             && !(M::needs_current_leader(&request) && shard.cluster.may_be_deposed(shard, id, now.mono))
         {
             return coordinator.ask(request, now);
@@ -296,6 +276,17 @@ fn group_numbers(shard: &Shard) -> GroupConfig {
     numbers.streams.assignment_interval_ms.default = live.settings.number("group.streams.assignment.interval.ms");
     numbers.share.numbers.assignment_interval_ms.default = live.settings.number("group.share.assignment.interval.ms");
     numbers
+}
+
+pub(super) fn coordinator_config<C>(
+    shard: &Shard,
+    name: String,
+    commit_timeout_ms: i32,
+    compression: Compression,
+    machine: C,
+) -> CoordinatorConfig<C> {
+    let commit_timeout = Duration::from_millis(u64::try_from(commit_timeout_ms).unwrap_or(0));
+    CoordinatorConfig { name, machine, commit_timeout, compression, random, budget: shard.shared.state_budget.clone() }
 }
 
 /// Random bytes for the ids that coordinators make.

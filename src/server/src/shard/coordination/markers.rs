@@ -1,7 +1,7 @@
 //! WriteTxnMarkers to the leaders of a transaction's partitions (`TransactionMarkerChannelManager`).
 
 use super::batch_queue::Batched;
-use super::channel::{Call, Channels};
+use super::channel::{Call, Channels, call_broker};
 use super::{CoordinationChannels, PartitionErrors, by_topic};
 use crate::shard::Shard;
 use corelog_base::local::join_all;
@@ -14,21 +14,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-impl CoordinationChannels {
-    /// Queues the marker for each leader. Partitions without a response are left out; the coordinator retries them.
-    pub(in crate::shard) fn send_markers(
-        &self,
-        shard: &Rc<Shard>,
-        work: &MarkerWork,
-        by_leader: BTreeMap<BrokerId, BTreeSet<TopicPartition>>,
-    ) -> impl Future<Output = PartitionErrors> + use<> {
-        let send = |(leader, partitions)| {
-            let transactional_id = work.transactional_id.clone();
-            self.call_broker(shard, leader, MarkerWork { transactional_id, partitions, ..*work })
-        };
-        let replies = join_all(by_leader.into_iter().map(send).collect());
-        async move { replies.await.into_iter().flatten().flatten().collect() }
-    }
+/// Queues the marker for each leader. Partitions without a response are left out; the coordinator retries them.
+pub(super) fn send_markers(
+    shard: &Rc<Shard>,
+    work: &MarkerWork,
+    by_leader: BTreeMap<BrokerId, BTreeSet<TopicPartition>>,
+) -> impl Future<Output = PartitionErrors> + use<> {
+    let send = |(leader, partitions)| {
+        let transactional_id = work.transactional_id.clone();
+        call_broker(shard, leader, MarkerWork { transactional_id, partitions, ..*work })
+    };
+    let replies = join_all(by_leader.into_iter().map(send).collect());
+    async move { replies.await.into_iter().flatten().flatten().collect() }
 }
 
 impl Batched for MarkerWork {

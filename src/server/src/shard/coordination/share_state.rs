@@ -1,7 +1,7 @@
 //! Requests to a share coordinator on any broker (keys 83-87; `PersisterStateManager`).
 
 use super::batch_queue::Batched;
-use super::channel::{Call, Channels};
+use super::channel::{Call, Channels, call_broker};
 use super::{CoordinationChannels, remote_leader, within};
 use crate::shard::Shard;
 use corelog_base::topic::SHARE_GROUP_STATE_TOPIC;
@@ -58,11 +58,11 @@ async fn ask_share_coordinator_until(
     loop {
         let answer = match share_state_partition(shard, &key).and_then(|id| remote_leader(shard, &id)) {
             Some(broker) => {
-                let reply = shard.coordinators.channels.call_broker(shard, broker, request.clone());
+                let reply = call_broker(shard, broker, request.clone());
                 let reply = within(deadline.since(shard.now().mono).max(pause), reply).await;
                 reply.and_then(Result::ok).unwrap_or_else(unavailable)
             }
-            None => ask_share_state(shard, &key, request.clone()).await,
+            None => ask_share_state(shard, request.clone()).await,
         };
         let Answer::Refused(refusal) = &answer else { return answer };
         if !is_retriable_for(shard, &key, refusal.error) || shard.now().mono >= deadline {
@@ -96,21 +96,17 @@ fn share_state_partition(shard: &Rc<Shard>, key: &Key) -> Option<TopicIdPartitio
     Some(TopicIdPartition { topic_id: topic.id, partition })
 }
 
-/// Asks the share coordinator of `key` on this broker, once. The request is on its way when this returns.
-pub fn ask_share_state(shard: &Rc<Shard>, key: &Key, request: Request) -> impl Future<Output = Answer> + use<> {
+/// Asks the share coordinator of the request's key on this broker, once. The request is on its way when this returns.
+pub fn ask_share_state(shard: &Rc<Shard>, request: Request) -> impl Future<Output = Answer> + use<> {
     let now = shard.now();
-    let asked = share_state_partition(shard, key).map(|id| {
+    let asked = share_state_partition(shard, &request.key()).map(|id| {
         shard.call(shard.placement.owner_of(&id), move |owner| {
-            let answer = owner.coordinators.ask::<ShareStates>(&owner, &id, request, now);
-            async move { answer.await.ok() }
+            owner.coordinators.ask::<ShareStates>(&owner, &id, request, now)
         })
     });
     async move {
-        let refused = Answer::Refused(ErrorCode::CoordinatorNotAvailable.into());
-        match asked {
-            Some(asked) => asked.await.ok().flatten().unwrap_or(refused),
-            None => refused,
-        }
+        let Some(asked) = asked else { return unavailable() };
+        asked.await.ok().and_then(Result::ok).unwrap_or_else(unavailable)
     }
 }
 

@@ -1,9 +1,9 @@
 //! Transactions on their cores: hosting the coordinators, and writing markers to the partitions of all cores and
 //! brokers.
 
-use super::{coordination_timeout, remote_leader};
-use crate::shard::coordination::coordinators::{Coordinators, Family, Hosted, random};
-use crate::shard::coordination::within;
+use super::markers::send_markers;
+use super::{coordination_timeout, remote_leader, within};
+use crate::shard::coordination::coordinators::{Coordinators, Family, Hosted, coordinator_config};
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::join_all;
 use corelog_base::topic::{GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC};
@@ -18,9 +18,7 @@ use corelog_metadata::features::TRANSACTION_VERSION;
 use corelog_record::{BatchBuilder, Compression};
 use corelog_ring::runtime;
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
 use std::rc::Rc;
-use std::time::Duration;
 
 /// In a cluster a marker usually fails because a leader is moving, and readers wait until it is written.
 const MEMBER_RETRY_MS_MAX: i64 = 400;
@@ -34,11 +32,8 @@ impl Hosted for Transactions {
 
     fn config(shard: &Shard, name: String) -> CoordinatorConfig<TransactionNumbers> {
         let settings = &shard.shared.config.transactions;
-        let commit_timeout = Duration::from_millis(u64::try_from(settings.append_timeout_ms).unwrap_or(0));
         // Kafka writes this log uncompressed whatever the topic says.
-        let compression = Compression::None;
-        let budget = shard.shared.state_budget.clone();
-        CoordinatorConfig { name, compression, machine: transaction_numbers(shard), commit_timeout, random, budget }
+        coordinator_config(shard, name, settings.append_timeout_ms, Compression::None, transaction_numbers(shard))
     }
 
     fn perform(shard: &Rc<Shard>, coordinator: Rc<Coordinator<Self>>, work: Work) {
@@ -108,7 +103,7 @@ async fn write_transaction_markers(shard: &Rc<Shard>, work: &MarkerWork) -> Vec<
     }
     let end =
         TxnEnd { producer: work.producer, epoch: work.epoch, marker: work.marker, raised: bumps_epochs(work.version) };
-    let sent = shard.coordinators.channels.send_markers(shard, work, remote);
+    let sent = send_markers(shard, work, remote);
     shard.placement.locations.until_settled(asked.iter().map(|(_, id)| *id)).await;
     results.extend(end_transaction_in(shard, end, asked).await);
     results.extend(sent.await);

@@ -286,6 +286,7 @@ fn bytes_of(partitions: &[(Key, Cached)]) -> usize {
     partitions.iter().map(|(key, _)| key.bytes()).sum()
 }
 
-fn next_epoch(epoch: i32) -> i32 {
+/// Epochs go from 1 to the largest number and begin again at 1.
+pub(super) fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }

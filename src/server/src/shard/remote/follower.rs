@@ -1,10 +1,10 @@
 //! Where a follower starts whose next records the leader has only in the remote tier, and with what state.
 
 use super::RemoteLogs;
-use super::metadata::Metadata;
+use super::metadata::on_first_core;
 use crate::partition::{EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD};
+use crate::shard::Shard;
 use crate::shard::leader_client::{LeaderClient, RequestError};
-use crate::shard::{CONTROLLER, Shard};
 use corelog_base::{BrokerId, LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::peer::leader::{Leader, check};
 use corelog_cluster::replication::FetchPosition;
@@ -52,10 +52,7 @@ async fn build_prefix(
     let leader =
         LeaderClient { shard, leader: Leader { id, topic, broker: request.leader, epoch: position.leader_epoch } };
     let wanted = wanted_start(&leader, position).await.map_err(|error| format!("ListOffsets failed: {error}"))?;
-    let shared = logs.clone();
-    let catch_up =
-        shard.call(CONTROLLER, move |shard| async move { Metadata { shard, logs: shared }.catch_up(id).await });
-    catch_up.await.map_err(|_| "the broker is stopping")??;
+    on_first_core(shard, logs, async move |metadata| metadata.catch_up(id).await).await?;
     for (segment, end, last_epoch) in candidates(logs, id, wanted) {
         let is_shared = has_record(&leader, last_epoch, end).await;
         if !is_shared.map_err(|error| format!("OffsetForLeaderEpoch failed: {error}"))? || end <= position.offset {
@@ -63,12 +60,9 @@ async fn build_prefix(
         }
         return read_prefix(logs, &segment, log_start, end).await.map_err(|error| error.to_string());
     }
-    let (shared, topic) = (logs.clone(), request.name.topic.clone());
+    let (topic, missing) = (request.name.topic.clone(), wanted.plus(-1));
     // The leader may know the segment only from its snapshot.
-    let fill = shard.call(CONTROLLER, move |shard| async move {
-        Metadata { shard, logs: shared }.fill_gap(id, topic, wanted.plus(-1), log_start).await
-    });
-    fill.await.map_err(|_| "the broker is stopping")??;
+    on_first_core(shard, logs, async move |metadata| metadata.fill_gap(id, topic, missing, log_start).await).await?;
     Err(format!("no remote segment of the leader's log reaches offset {wanted}"))
 }
 

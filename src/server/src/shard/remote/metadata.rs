@@ -2,10 +2,10 @@
 //!
 //! Nothing polls the topic in between: it is read before each scan, before an upload, and after each write.
 
-use super::RemoteLogs;
+use super::{RemoteLogs, online_dirs};
 use crate::partition::{EARLIEST, LATEST};
-use crate::shard::Shard;
 use crate::shard::leader_client::{LeaderClient, RequestError};
+use crate::shard::{CONTROLLER, Shard};
 use bytes::Bytes;
 use corelog_base::local::join_all;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC as TOPIC;
@@ -33,6 +33,16 @@ const RETRY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1600];
 pub(super) struct Metadata {
     pub shard: Rc<Shard>,
     pub logs: Arc<RemoteLogs>,
+}
+
+/// Runs `work` with the metadata, for a caller on any core.
+pub(super) async fn on_first_core<R: Send + 'static>(
+    shard: &Rc<Shard>,
+    logs: &Arc<RemoteLogs>,
+    work: impl AsyncFnOnce(Metadata) -> Result<R, String> + Send + 'static,
+) -> Result<R, String> {
+    let logs = logs.clone();
+    shard.call(CONTROLLER, move |shard| work(Metadata { shard, logs })).await.map_err(|_| "the broker is stopping")?
 }
 
 impl Metadata {
@@ -185,8 +195,7 @@ impl Metadata {
 
     /// In the first log directory that works.
     fn snapshot_path(&self) -> Option<PathBuf> {
-        let dir = self.shard.shared.log_dirs.dirs().iter().find(|dir| !dir.health().has_failed())?;
-        Some(dir.path().join(SNAPSHOT_FILE))
+        Some(online_dirs(&self.shard).first()?.join(SNAPSHOT_FILE))
     }
 
     async fn load_snapshot(&self) {

@@ -1,11 +1,11 @@
 //! Where a new leader has to go on, given what was uploaded.
 
 use super::follower::read_prefix;
-use super::metadata::Metadata;
+use super::metadata::{Metadata, on_first_core};
 use super::verify::verify_before;
 use super::with_lineage;
 use crate::partition::Partition;
-use crate::shard::{CONTROLLER, Shard};
+use crate::shard::Shard;
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
 use corelog_log::Truncation;
 use corelog_log::format::snapshot;
@@ -68,11 +68,8 @@ pub(in crate::shard) async fn find_resume_point(
     let (Some(logs), id) = (shard.shared.remote_logs.get().filter(|_| request.is_tiered), request.id) else {
         return Ok(ResumePoint::default());
     };
-    let (shared, end) = (logs.clone(), request.end.offset);
-    let find = shard.call(CONTROLLER, move |shard| async move {
-        Metadata { shard, logs: shared }.find_resume_point(&request).await
-    });
-    let mut point = find.await.map_err(|_| "the broker is stopping")??;
+    let end = request.end.offset;
+    let mut point = on_first_core(shard, logs, async move |it| it.find_resume_point(&request).await).await?;
     if let Some(Truncation::StartAfter(prefix)) = &point.truncation {
         verify_before(shard, id, end).await;
         let covers = with_lineage(shard, logs, id, |log, _| log.verified_end() >= log.end_offset());

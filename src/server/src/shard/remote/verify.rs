@@ -1,10 +1,10 @@
 //! Reads remote segments back before their local records may go. That another broker has recorded an upload is not enough: it
 //! may have another store or another key, and the object may have been removed since.
 
-use super::metadata::Metadata;
+use super::metadata::{Metadata, on_first_core};
 use super::scan::refresh;
 use super::{on_owner, with_lineage};
-use crate::shard::{CONTROLLER, Shard};
+use crate::shard::Shard;
 use corelog_base::local::join_all;
 use corelog_base::{Offset, TopicIdPartition};
 use std::future::ready;
@@ -14,10 +14,10 @@ const SEGMENTS_PER_JOB: usize = 16;
 
 /// For a repair or a resuming leader. The log's verified end tells how far it got.
 pub(in crate::shard) async fn verify_before(shard: &Rc<Shard>, id: TopicIdPartition, end: Offset) {
-    let Some(logs) = shard.shared.remote_logs.get().cloned() else { return };
-    let verify = shard.call(CONTROLLER, move |shard| async move {
-        let metadata = Metadata { shard, logs };
-        while metadata.verify(id, Some(end)).await == Ok(true) {}
+    let Some(logs) = shard.shared.remote_logs.get() else { return };
+    let verify = on_first_core(shard, logs, async move |metadata| {
+        while metadata.verify(id, Some(end)).await? {}
+        Ok(())
     });
     _ = verify.await;
 }

@@ -223,7 +223,7 @@ fn follower_ending_at(
     Some((partition, position))
 }
 
-fn truncate_to_leader(shard: &Rc<Shard>, partition: Rc<Partition>, truncation: Truncation) {
+pub(super) fn truncate_to_leader(shard: &Rc<Shard>, partition: Rc<Partition>, truncation: Truncation) {
     let disposal = partition.disposal_for(&truncation);
     start_truncation(shard, partition, (truncation, disposal), None);
 }

@@ -17,6 +17,7 @@ use corelog_ring::runtime;
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -127,17 +128,15 @@ impl Fetcher {
         Ok(connection.insert(current))
     }
 
-    async fn fetch_once(&self, shard: &Rc<Shard>, connection: &mut Option<Connection>) -> Result<(), String> {
+    async fn fetch_once(&self, shard: &Rc<Shard>, connection: &mut Option<Connection>) -> Result<(), Box<dyn Error>> {
         let connection = self.connection_to_leader(shard, connection)?;
         let live = shard.live();
         let (timeout, wait_max) = (live.replication.socket_timeout, live.replication.fetch_wait_max);
-        let version = connection.version(ApiKey::Fetch, timeout).await.map_err(|error| error.to_string())?;
+        let version = connection.version(ApiKey::Fetch, timeout).await?;
         let may_pipeline =
             self.session.borrow().is_new() && !self.is_plain_leader.get() && live.replication.fetch_min_bytes == 1;
         let round_trip_time = match live.replication.pipeline_rtt_min.filter(|_| may_pipeline) {
-            Some(min) => Box::pin(connection.round_trip_time(min, timeout.min(DEAD_AFTER)))
-                .await
-                .map_err(|error| error.to_string())?,
+            Some(min) => Box::pin(connection.round_trip_time(min, timeout.min(DEAD_AFTER))).await?,
             None => None,
         };
         let now = shard.now().mono;
@@ -156,26 +155,24 @@ impl Fetcher {
             runtime::sleep(if is_short { DEAD_AFTER } else { SHORT_POLL }).await;
             None
         };
-        let response = or(async { Some(connection.send(&request, timeout).await) }, abandoned).await;
-        let response = response.transpose().map_err(|error| error.to_string())?;
+        let response = or(async { Some(connection.send(&request, timeout).await) }, abandoned).await.transpose()?;
         match response.map(|response| (ErrorCode::from_wire(response.error_code), response)) {
             Some((ErrorCode::None, response)) => {
                 self.session.borrow_mut().request_succeeded(response.session_id);
                 self.fetches.update(|n| n + 1);
-                let taken = match round_trip_time.filter(|_| response.pipelined) {
+                match round_trip_time.filter(|_| response.pipelined) {
                     Some(time) => {
-                        Box::pin(pipelined_fetches::run(shard, self, connection, response, (version, time))).await
+                        Box::pin(pipelined_fetches::run(shard, self, connection, response, (version, time))).await?
                     }
                     None => {
                         self.is_plain_leader.update(|is_plain| is_plain || request.pipelined);
                         let mut rest = Unfinished::default();
                         self.take_response(shard, response, &mut rest).await;
-                        rest.finish(shard, connection).await
+                        rest.finish(shard, connection).await?;
                     }
-                };
-                return taken.map_err(|error| error.to_string());
+                }
             }
-            Some((error, _)) if next.session_epoch == 0 => return Err(format!("the leader returned {error}")),
+            Some((error, _)) if next.session_epoch == 0 => return Err(format!("the leader returned {error}").into()),
             _ => self.session.borrow_mut().request_failed(),
         }
         Ok(())

@@ -8,6 +8,7 @@ use super::follower_pipeline::FollowerPipeline;
 use super::follower_reads::{
     FollowerRequest, PartitionResult, PartitionUpdate, Round, RoundResult, SessionKey, read_for_session,
 };
+use crate::shard::fetch_session::next_epoch;
 use crate::shard::placement::locations::Owners;
 use crate::shard::waits::{ChangedShards, FetchWait};
 use crate::shard::{Shard, ShardIndex};
@@ -159,7 +160,7 @@ impl FollowerSession {
         let updates = pipeline.updates.take();
         if !updates.is_empty() {
             // The owners record progress once per epoch.
-            self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+            self.epoch = next_epoch(self.epoch);
         }
         updates.into_iter().for_each(|update| self.update(update));
         request.received = request.received.max(pipeline.received.get());
@@ -170,7 +171,7 @@ impl FollowerSession {
     /// Records the follower's progress and waits for records. Returns the partitions of which there is something to tell,
     /// sorted. `on_wait` is called before each wait.
     pub async fn fetch(&mut self, mut request: FollowerRequest, on_wait: impl Fn()) -> Results {
-        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        self.epoch = next_epoch(self.epoch);
         let mut refresh = self.refreshed_at.is_none_or(|at| request.received >= at.plus(self.refresh_interval()));
         if refresh {
             self.refreshed_at = Some(request.received);

@@ -1,7 +1,6 @@
 //! A follower whose next records the leader has only in the remote tier starts again after them (KIP-405).
 
-use super::fetch_response::follower_at;
-use super::truncation::start_truncation;
+use super::fetch_response::{follower_at, truncate_to_leader};
 use crate::shard::Shard;
 use crate::shard::remote::{PrefixRequest, find_prefix};
 use corelog_log::Truncation;
@@ -27,11 +26,7 @@ pub(super) fn start_restart(shard: &Rc<Shard>, request: PrefixRequest) {
             return;
         };
         match found {
-            Ok(prefix) => {
-                let truncation = Truncation::StartAfter(Box::new(prefix));
-                let disposal = partition.disposal_for(&truncation);
-                start_truncation(&shard, partition, (truncation, disposal), None);
-            }
+            Ok(prefix) => truncate_to_leader(&shard, partition, Truncation::StartAfter(Box::new(prefix))),
             Err(error) => tracing::warn!(
                 topic = %name.topic, partition = %name, %error,
                 "cannot start the replica after the records in the remote tier; retrying"

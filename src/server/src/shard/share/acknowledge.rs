@@ -2,11 +2,10 @@
 
 use super::persist::{Written, persist};
 use super::{Shard, ShareError, share_settings};
-use corelog_base::local::{self, join_all};
-use corelog_base::{ErrorCode, TopicIdPartition};
+use corelog_base::local::{Receiver, join_all};
+use corelog_base::{ErrorCode, Instant, TopicIdPartition};
 use corelog_coordinator::share::Key;
 use corelog_coordinator::share_partition::{AcknowledgeError, AcknowledgementBatch};
-use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -26,38 +25,36 @@ pub fn share_acknowledge(
     items: Vec<(usize, TopicIdPartition, Vec<AcknowledgementBatch>)>,
 ) -> impl Future<Output = Vec<(usize, Result<(), ShareError>)>> + use<> {
     let now = shard.now().mono;
-    let taken: Vec<_> = items
-        .into_iter()
-        .map(|(slot, id, ask)| {
-            let key = Key::new(&who.group, id);
-            let queue = shard.share_queues.queues.borrow().get(&key).cloned();
-            let Some(queue) = queue else { return (slot, Err(ErrorCode::UnknownTopicOrPartition.into())) };
-            let settings = share_settings(&shard, &who.group);
-            let taken = queue.with(|share| {
-                share.set_limits(super::fetch::limits(&settings));
-                share.acknowledge(&who.member, &ask, now)
-            });
+    let outcomes = items.into_iter().map(|(slot, id, batches)| {
+        let taken = take(&shard, who, id, &batches, now);
+        Box::pin(async move {
             let outcome = match taken {
-                None => Err(queue.ended().unwrap_or(ErrorCode::LeaderNotAvailable).into()),
-                Some(Err(error)) => Err(refused(error)),
-                Some(Ok(write)) => {
-                    shard.stats.share.took(&ask);
-                    Ok(write.map(|write| persist(&shard, &queue, write)))
-                }
+                Ok(Some(written)) => written.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower.into())),
+                other => other.map(drop),
             };
             (slot, outcome)
         })
-        .collect();
-    let outcome = |(slot, taken): (usize, Result<Option<_>, ShareError>)| async move {
-        let taken: Result<Option<local::Receiver<Written>>, ShareError> = taken;
-        let outcome = match taken {
-            Ok(Some(written)) => written.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower.into())),
-            Ok(None) => Ok(()),
-            Err(error) => Err(error),
-        };
-        (slot, outcome)
-    };
-    join_all(taken.into_iter().map(|taken| Box::pin(outcome(taken))).collect())
+    });
+    join_all(outcomes.collect())
+}
+
+fn take(
+    shard: &Rc<Shard>,
+    who: &Acknowledge,
+    id: TopicIdPartition,
+    batches: &[AcknowledgementBatch],
+    now: Instant,
+) -> Result<Option<Receiver<Written>>, ShareError> {
+    let queue = shard.share_queues.queues.borrow().get(&Key::new(&who.group, id)).cloned();
+    let queue = queue.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let settings = share_settings(shard, &who.group);
+    let taken = queue.with(|share| {
+        share.set_limits(super::fetch::limits(&settings));
+        share.acknowledge(&who.member, batches, now)
+    });
+    let write = taken.ok_or_else(|| queue.ended().unwrap_or(ErrorCode::LeaderNotAvailable))?.map_err(refused)?;
+    shard.stats.share.took(batches);
+    Ok(write.map(|write| persist(shard, &queue, write)))
 }
 
 fn refused(error: AcknowledgeError) -> ShareError {

@@ -108,10 +108,8 @@ pub async fn share_fetch(
         if budget.records <= 0 || budget.bytes == 0 {
             break;
         }
-        let fetched = match fetch_partition(&shard, &ask, &settings, id, budget, watch.as_ref(), slot).await {
-            Ok(fetched) => fetched,
-            Err(error) => ShareFetched::failed(error),
-        };
+        let fetched = fetch_partition(&shard, &ask, &settings, id, budget, watch.as_ref(), slot).await;
+        let fetched = fetched.unwrap_or_else(ShareFetched::failed);
         budget.records -= fetched.acquired.iter().map(Acquired::count).sum::<i64>();
         budget.bytes = budget.bytes.saturating_sub(fetched.bytes());
         if fetched.is_something() {

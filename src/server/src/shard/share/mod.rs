@@ -25,7 +25,7 @@ pub use fetch::{ShareAsk, ShareBudget, ShareFetched, share_fetch};
 use super::{Shard, ShardIndex, Slots};
 use crate::partition::Partition;
 use corelog_base::state_budget::{self, Budget, Claim, StateKind};
-use corelog_base::{ErrorCode, LeaderEpoch, TopicIdPartition};
+use corelog_base::{ErrorCode, TopicIdPartition};
 use corelog_config::ShareGroupSettings;
 use corelog_coordinator::share::Key;
 use corelog_metadata::ResourceType;
@@ -79,21 +79,9 @@ impl ShareQueues {
         let id = TopicIdPartition { topic_id: key.topic_id, partition: key.partition };
         let partition = shard.partition(&id).ok_or_else(|| shard.why_absent(&id))?;
         let epoch = partition.leads().ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let found = self.queues.borrow().get(key).filter(|queue| queue.epoch == epoch).cloned();
-        let queue = match found {
-            Some(queue) => queue,
-            None => self.begin(shard, key, epoch, &partition)?,
-        };
-        Ok((queue, partition))
-    }
-
-    fn begin(
-        &self,
-        shard: &Rc<Shard>,
-        key: &Key,
-        epoch: LeaderEpoch,
-        partition: &Rc<Partition>,
-    ) -> Result<Rc<Queue>, ShareError> {
+        if let Some(queue) = self.queues.borrow().get(key).filter(|queue| queue.epoch == epoch) {
+            return Ok((queue.clone(), partition));
+        }
         let (budget, bytes) = (shard.shared.state_budget.of(StateKind::Share), QUEUE_BYTES + key.group.len());
         // Share consumers log this error and fetch again.
         budget.admit(Claim::New, bytes).map_err(|_| ShareError {
@@ -105,8 +93,8 @@ impl ShareQueues {
         if let Some(before) = before {
             before.end(ErrorCode::NotLeaderOrFollower);
         }
-        start_queue(shard, queue.clone(), partition);
-        Ok(queue)
+        start_queue(shard, queue.clone(), &partition);
+        Ok((queue, partition))
     }
 
     /// Ends `queue`, unless another has its place: the next fetch begins it anew.

@@ -47,7 +47,7 @@ pub(super) fn persist(shard: &Rc<Shard>, queue: &Rc<Queue>, write: Write) -> Rec
     };
     let (shard, queue) = (shard.clone(), queue.clone());
     if !shard.is_member() {
-        let asked = ask_share_state(&shard, &queue.key, Request::Write(queue.key.clone(), ask));
+        let asked = ask_share_state(&shard, Request::Write(queue.key.clone(), ask));
         runtime::spawn(async move { sender.send(complete_share_write(&shard, &queue, write.id, &asked.await)) })
             .detach();
     } else if queue.writes.borrow_mut().push(ask, (write.id, sender)) {

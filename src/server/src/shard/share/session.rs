@@ -2,6 +2,7 @@
 //! the connection that opened it, and lives on that connection's core.
 
 use super::super::ShardIndex;
+use super::super::fetch_session::next_epoch;
 use super::super::slots::{Slot, Slots};
 use corelog_base::state_budget::{Budget, Charge, Claim};
 use corelog_base::{TopicIdPartition, footprint};
@@ -133,11 +134,6 @@ impl ShareSessions {
 
 fn bytes_of(group: &str, partitions: usize) -> usize {
     SESSION_BYTES + footprint::text(group) + partitions * PARTITION_BYTES
-}
-
-/// Epochs go from 1 to the largest number and begin again at 1.
-fn next_epoch(epoch: i32) -> i32 {
-    if epoch == i32::MAX { 1 } else { epoch + 1 }
 }
 
 #[cfg(test)]

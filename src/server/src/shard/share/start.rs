@@ -22,13 +22,15 @@ const REMOTE_SEARCH_TIMEOUT: std::time::Duration = std::time::Duration::from_sec
 pub(super) fn start_queue(shard: &Rc<Shard>, queue: Rc<Queue>, partition: &Rc<Partition>) {
     let (shard, partition) = (shard.clone(), Rc::downgrade(partition));
     runtime::spawn(async move {
-        let state = read_state(&shard, &queue).await;
+        // Asked for again while the coordinator is loading or its topic is being created.
+        let request = Request::Read(queue.key.clone(), queue.epoch.0);
+        let state = ask_share_coordinator(&shard, request, || queue.ended().is_none()).await;
         let Some(partition) = partition.upgrade() else {
             return shard.share_queues.end(&queue, ErrorCode::NotLeaderOrFollower);
         };
         let begun = match state {
-            Ok(state) => begin_at(&shard, &queue, &partition, state).await,
-            Err(error) => Err(error),
+            Answer::Refused(refusal) => Err(mapped(refusal.error)),
+            state => begin_at(&shard, &queue, &partition, state).await,
         };
         drop(partition);
         match begun {
@@ -42,15 +44,6 @@ pub(super) fn start_queue(shard: &Rc<Shard>, queue: Rc<Queue>, partition: &Rc<Pa
         }
     })
     .detach();
-}
-
-/// The state, asked for again while the coordinator is loading or its topic is being created.
-async fn read_state(shard: &Rc<Shard>, queue: &Queue) -> Result<Answer, ErrorCode> {
-    let request = Request::Read(queue.key.clone(), queue.epoch.0);
-    match ask_share_coordinator(shard, request, || queue.ended().is_none()).await {
-        Answer::Refused(refusal) => Err(mapped(refusal.error)),
-        answer => Ok(answer),
-    }
 }
 
 async fn begin_at(
@@ -94,7 +87,7 @@ async fn watch_locks(shard: &Rc<Shard>, queue: Rc<Queue>) {
             Some(at) if at <= now => {
                 if let Some(write) = queue.with(|partition| partition.expire(now)).flatten() {
                     let records = write.batches.iter().map(|batch| batch.last.0.abs_diff(batch.first.0) + 1);
-                    shard.stats.share.timed_out(records.sum());
+                    shard.stats.share.locks_timed_out.update(|n| n + records.sum::<u64>());
                     drop(persist(shard, &queue, write));
                     queue.watches.fire();
                 }

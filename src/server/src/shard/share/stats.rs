@@ -125,11 +125,6 @@ impl ShareStats {
         }
         self.acknowledged.set(counts);
     }
-
-    /// So many records were held for too long.
-    pub fn timed_out(&self, records: u64) {
-        self.locks_timed_out.set(self.locks_timed_out.get() + records);
-    }
 }
 
 /// Each topic once, with an error if any of its partitions has one; those that do not exist together.
