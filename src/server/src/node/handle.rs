@@ -8,6 +8,7 @@ use corelog_base::{TimestampMs, TopicPartition, Uuid};
 use corelog_protocol::messages::create_topics_request::CreatableTopic;
 use corelog_ring::mailbox::Sender;
 use corelog_ring::runtime;
+use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -43,22 +44,22 @@ impl Handle {
 
     /// Captures all logs as hard links, and returns the captured instant. Blocks.
     pub fn stage_backup(&self, id: Uuid) -> Result<TimestampMs, BackupError> {
-        let (sender, receiver) = mpsc::channel();
-        let _ = self.first_core.send(Box::new(move |shard| {
-            let shard = shard.clone();
-            runtime::spawn(async move { _ = sender.send(stage_backup(&shard, id).await) }).detach();
-        }));
-        receiver.recv().unwrap_or(Err(BackupError::Stopping))
+        self.call(async move |shard| stage_backup(&shard, id).await).unwrap_or(Err(BackupError::Stopping))
     }
 
     /// Performs an operator's decision about one replica. Blocks.
     pub fn order_replica(&self, name: TopicPartition, order: ReplicaOrder) -> Result<(), OrderError> {
+        self.call(async move |shard| perform_order(&shard, name, order).await).unwrap_or(Err(OrderError::NotOpen))
+    }
+
+    /// Blocks until `work` has run on the first core. `None` if the node stops first.
+    fn call<R: Send + 'static>(&self, work: impl AsyncFnOnce(Rc<Shard>) -> R + Send + 'static) -> Option<R> {
         let (sender, receiver) = mpsc::channel();
         let _ = self.first_core.send(Box::new(move |shard| {
             let shard = shard.clone();
-            runtime::spawn(async move { _ = sender.send(perform_order(&shard, name, order).await) }).detach();
+            runtime::spawn(async move { _ = sender.send(work(shard).await) }).detach();
         }));
-        receiver.recv().unwrap_or(Err(OrderError::NotOpen))
+        receiver.recv().ok()
     }
 
     /// Why the node should not restart in place now. Blocks for at most `timeout`.

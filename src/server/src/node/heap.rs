@@ -1,6 +1,6 @@
 //! Returns free heap pages to the kernel after the node has grown, for instance by many new replicas.
 
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::{Shard, all_cores};
 use corelog_ring::{allocator, runtime};
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(super) async fn release_after_growth(shard: Rc<Shard>) {
     loop {
         runtime::sleep(CHECK_INTERVAL).await;
         if allocator::resident_bytes().is_some_and(|resident| growth.has_ended(resident)) {
-            for core in (0..shard.shard_count()).map(ShardIndex) {
+            for core in all_cores(&shard) {
                 _ = shard.call(core, |_| async { allocator::clear_cache() }).await;
             }
             allocator::release_free_memory().await;

@@ -56,7 +56,8 @@ pub fn try_bind(listeners: &[ListenerConfig]) -> Result<(), Failure> {
 }
 
 /// Why the broker could not start or had to end.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub struct Failure(pub String);
 
 impl Failure {
@@ -64,11 +65,3 @@ impl Failure {
         Self(error.to_string())
     }
 }
-
-impl std::fmt::Display for Failure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Failure {}

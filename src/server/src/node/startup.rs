@@ -7,7 +7,7 @@ use crate::network::{self, BoundListener};
 use crate::shard::maintenance::stray_logs;
 use crate::shard::maintenance::{hold_reserves, release_reserves};
 use crate::shard::security::load_certificates;
-use crate::shard::{Shard, ShardIndex, remote, wanted_logs};
+use crate::shard::{Shard, ShardIndex, post_all, remote, wanted_logs};
 use corelog_log::directories::dir::LogDir;
 use corelog_log_dirs::KnownDirs;
 use corelog_metadata::MetadataImage;
@@ -147,9 +147,7 @@ impl Startup {
     pub async fn listen(&self, shard: &Rc<Shard>) -> Result<(), Failure> {
         self.accept(shard).await?;
         runtime::spawn_background(hold_reserves(shard.clone())).detach();
-        for core in (0..shard.shard_count()).map(ShardIndex) {
-            shard.post(core, |shard| shard.log_dir_mover.resume(shard));
-        }
+        post_all(shard, |shard| shard.log_dir_mover.resume(shard));
         shard.maintenance.cleaner.start(shard);
         runtime::spawn_background(stray_logs::watch(shard.clone())).detach();
         remote::start_manager(shard);

@@ -3,20 +3,15 @@
 
 use crate::shard::maintenance::release_reserves;
 use crate::shard::placement::relocation;
-use crate::shard::{Shard, ShardIndex};
-use corelog_base::local::join_all;
+use crate::shard::{Shard, all_cores, call_all};
 use corelog_log::directories::dirs::LogDirs;
 use corelog_ring::runtime;
 use std::rc::Rc;
 
-fn cores(shard: &Shard) -> impl Iterator<Item = ShardIndex> {
-    (0..shard.shard_count()).map(ShardIndex)
-}
-
 /// Closes the connections of all cores.
 pub async fn stop_serving(shard: &Rc<Shard>) {
     tracing::info!("stopping");
-    for core in cores(shard) {
+    for core in all_cores(shard) {
         let _ = shard.call(core, |shard| async move { shard.stop_serving() }).await;
     }
     relocation::until_finished(shard).await;
@@ -26,8 +21,7 @@ pub async fn stop_serving(shard: &Rc<Shard>) {
 /// Flushes and closes the logs of all cores. False if a core did not hand its logs over.
 pub async fn close_logs(shard: &Rc<Shard>) -> bool {
     release_reserves(&shard.shared).await;
-    let releasing = cores(shard).map(|core| shard.call(core, |shard| async move { shard.release_logs().await }));
-    let released: Vec<_> = join_all(releasing.collect()).await;
+    let released = call_all(shard, |shard| async move { shard.release_logs().await }).await;
     let whole = released.iter().all(Result::is_ok);
     let logs = released.into_iter().flatten().flatten().collect();
     let dirs = shard.shared.log_dirs.clone();
@@ -39,7 +33,7 @@ pub async fn close_logs(shard: &Rc<Shard>) -> bool {
 /// What the cores did, in one line: the ratio of hops to requests shows how well clients and cores fit.
 async fn tell_served(shard: &Rc<Shard>) {
     let mut sum = [0u64; 4];
-    for core in cores(shard) {
+    for core in all_cores(shard) {
         let counts = shard.call(core, |shard| async move {
             let s = &shard.stats;
             [s.requests.get(), s.hops.get(), s.batches_appended.get(), s.writes.get()]
@@ -60,7 +54,7 @@ pub async fn finish(shard: &Rc<Shard>, clean_epoch: Option<i64>) {
         [] => tracing::info!("stopped"),
         some => tracing::warn!("stopped; the next start recovers the logs in {}", some.join(", ")),
     }
-    for core in cores(shard) {
+    for core in all_cores(shard) {
         let _ = shard.call(core, |shard| async move { shard.leave() }).await;
     }
 }

@@ -5,7 +5,7 @@
 
 use super::{Shard, ShardIndex};
 use corelog_base::IdMap;
-use corelog_base::local::{self, Receiver};
+use corelog_base::local::{self, Receiver, join_all};
 use corelog_ring::runtime;
 use std::any::Any;
 use std::cell::RefCell;
@@ -102,6 +102,24 @@ impl Shard {
             job(&self);
         }
     }
+}
+
+/// All cores of the broker, this one included.
+pub fn all_cores(shard: &Shard) -> impl Iterator<Item = ShardIndex> + use<> {
+    (0..shard.shard_count()).map(ShardIndex)
+}
+
+/// [`Shard::post`] to every core.
+pub fn post_all(shard: &Shard, job: impl FnOnce(&Rc<Shard>) + Clone + Send + 'static) {
+    all_cores(shard).for_each(|core| shard.post(core, job.clone()));
+}
+
+/// [`Shard::call`] to every core, at the first poll. The answers are in the order of the cores.
+pub async fn call_all<R: Send + 'static, Fut: Future<Output = R> + 'static>(
+    shard: &Rc<Shard>,
+    work: impl FnOnce(Rc<Shard>) -> Fut + Clone + Send + 'static,
+) -> Vec<Result<R, ShardStopped>> {
+    join_all(all_cores(shard).map(|core| shard.call(core, work.clone())).collect()).await
 }
 
 /// The answer of a [`Shard::call`].

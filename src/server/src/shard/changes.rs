@@ -4,8 +4,8 @@
 //! image -> answer. So whoever was answered finds its change on every core.
 
 use super::maintenance::disk_full::metadata_dir_full;
-use super::{Ending, Shard, ShardIndex, removal};
-use corelog_base::local::{self, Lock, join_all};
+use super::{Ending, Shard, ShardIndex, call_all, removal};
+use corelog_base::local::{self, Lock};
 use corelog_base::{ErrorCode, Now, Offset};
 use corelog_cluster::controller::Decision;
 use corelog_metadata::store::{MetadataLog, StoreError};
@@ -119,31 +119,21 @@ impl MetadataWriter {
         let _publishing = self.publishing.lock().await;
         shard.shared.stray_logs.note_deleted_topics(&delta);
         shard.remote.deletion_orders.record(shard, &image, &delta).await;
-        let cores = (0..shard.shard_count()).map(ShardIndex);
         // A new topic takes the directory names of a deleted one, but its partitions are on other cores.
         if removal::replaced(&image, &delta).next().is_some() {
-            let removals = cores.clone().map(|core| {
-                let (image, delta) = (image.clone(), delta.clone());
-                shard.call(core, move |shard| async move {
-                    removal::remove(&shard, removal::replaced(&image, &delta), ErrorCode::UnknownTopicOrPartition).await
-                })
-            });
-            join_all(removals.collect()).await;
-        }
-        let takes = cores.map(|core| {
             let (image, delta) = (image.clone(), delta.clone());
-            shard.call(core, move |shard| async move { shard.take_image(image, &delta).await })
-        });
-        join_all(takes.collect()).await;
+            let remove = move |shard| async move {
+                removal::remove(&shard, removal::replaced(&image, &delta), ErrorCode::UnknownTopicOrPartition).await
+            };
+            call_all(shard, remove).await;
+        }
+        call_all(shard, move |shard| async move { shard.take_image(image, &delta).await }).await;
     }
 
     /// Does something with the metadata log between two changes; `None` on other cores, and while the broker stops.
     pub(super) async fn with_log<R>(&self, act: impl FnOnce(&mut MetadataLog) -> R) -> Option<R> {
         let _turn = self.turn.lock().await;
-        let mut log = self.log.borrow_mut().take()?;
-        let result = act(&mut log);
-        *self.log.borrow_mut() = Some(log);
-        Some(result)
+        self.log.borrow_mut().as_mut().map(act)
     }
 }
 

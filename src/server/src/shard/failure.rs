@@ -2,7 +2,7 @@
 
 use super::changes::change_metadata;
 use super::replicas::{Retirement, retire};
-use super::{CONTROLLER, Shard, ShardIndex};
+use super::{CONTROLLER, Shard, post_all};
 use crate::partition::Partition;
 use corelog_cluster::controller::change_log_dirs;
 use corelog_ring::runtime;
@@ -86,10 +86,8 @@ pub(super) fn dir_failed(shard: &Shard, dir: &Path, what: &str, error: &io::Erro
     } else {
         shard.post(CONTROLLER, tell_online_dirs);
     }
-    for core in (0..shard.shard_count()).map(ShardIndex) {
-        let dir = dir.to_path_buf();
-        shard.post(core, move |shard| take_dir_offline(shard, &dir));
-    }
+    let dir = dir.to_path_buf();
+    post_all(shard, move |shard| take_dir_offline(shard, &dir));
 }
 
 /// On the first core: new partitions go to the directories that are left.

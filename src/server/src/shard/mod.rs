@@ -43,7 +43,7 @@ mod stats;
 mod stop;
 mod waits;
 
-pub use calls::{CallFuture, Job, ShardStopped};
+pub use calls::{CallFuture, Job, ShardStopped, all_cores, call_all, post_all};
 pub use changes::{CONTROLLER, Circumstances, change_metadata};
 pub use cluster::ControllerChannel;
 pub use control::{ControllerFacts, DecisionFacts, local_controller_facts, take_controller_image};

@@ -2,8 +2,8 @@
 //! that a busy core or a stalled disk delays no heartbeat.
 
 use super::Member;
-use crate::shard::{Shard, ShardIndex};
-use corelog_base::local::{Event, join_all};
+use crate::shard::{Shard, call_all};
+use corelog_base::local::Event;
 use corelog_cluster::balancer::REPORTED_LOGS_MAX;
 use corelog_protocol::messages::extended::broker_heartbeat_request::{LogDirLoad, LogLoad};
 use corelog_ring::{fs, runtime};
@@ -31,9 +31,8 @@ pub async fn run(member: Rc<Member>) {
     loop {
         member.load.wanted.listen().await;
         let held = shard.placement.locations.hold().await;
-        let asked =
-            (0..shard.shard_count()).map(|core| shard.call(ShardIndex(core), |owner| async move { logs_of(&owner) }));
-        let by_core = Vec::from_iter(join_all(asked.collect()).await.into_iter().flatten());
+        let answers = call_all(shard, |owner| async move { logs_of(&owner) }).await;
+        let by_core = Vec::from_iter(answers.into_iter().flatten());
         drop(held);
         let dirs = shard.shared.log_dirs.clone();
         let measure = move || {

@@ -20,7 +20,7 @@ use super::Failure;
 use super::startup::{self, Startup, unless_ending};
 use crate::shard::cluster::membership::{BrokerState, MembershipFacts};
 use crate::shard::log_dir_moves::cordon_at_start;
-use crate::shard::{Ending, Shard, ShardIndex, repair};
+use crate::shard::{Ending, Shard, all_cores, repair};
 use corelog_base::Uuid;
 use corelog_base::local::Event;
 use corelog_cluster::health::InternalTopicFactors;
@@ -159,7 +159,7 @@ impl Member {
         tasks.reporters.push(runtime::spawn(repairs.run(shard.clone())));
         let ports = startup.listeners.iter().map(|listener| listener.address.port()).collect();
         tasks.reporters.push(runtime::spawn(disks::run(self.clone(), ports)));
-        for core in (0..shard.shard_count()).map(ShardIndex) {
+        for core in all_cores(shard) {
             shard.post(core, |shard| shard.replication.start(shard));
             shard.post(core, |shard| runtime::spawn(repair::verify_suspects(shard.clone())).detach());
         }

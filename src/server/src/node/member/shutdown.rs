@@ -4,8 +4,7 @@ use super::{Member, Tasks, crash_watch, repairs};
 use crate::node::stop;
 use crate::shard::cluster::membership::BrokerState;
 use crate::shard::replication::has_unrecorded_isr_changes;
-use crate::shard::{Ending, ShardIndex};
-use corelog_base::local::join_all;
+use crate::shard::{Ending, call_all};
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::time::Duration;
@@ -71,9 +70,8 @@ impl Member {
 
     /// The next process would not know of such a change, and could commit records without a replica that the controller adds.
     async fn has_unrecorded_isr_changes(&self) -> bool {
-        let cores = (0..self.shard.shard_count()).map(ShardIndex);
-        let calls = cores.map(|core| self.shard.call(core, |shard| async move { has_unrecorded_isr_changes(&shard) }));
-        join_all(calls.collect()).await.into_iter().any(|pending| pending.unwrap_or(true))
+        let answers = call_all(&self.shard, |shard| async move { has_unrecorded_isr_changes(&shard) }).await;
+        answers.into_iter().any(|pending| pending.unwrap_or(true))
     }
 
     /// Asks the controller to move all leaderships away. Gives up after `limit`, or when the session has expired anyway.

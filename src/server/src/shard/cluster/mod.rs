@@ -9,7 +9,7 @@ pub use connections::{ControllerChannel, broker_connection, broker_node, control
 
 pub(super) use producer_ids::until_image_is_current;
 
-use super::{Shard, ShardIndex};
+use super::{Shard, all_cores};
 use corelog_base::{Instant, TopicIdPartition};
 use corelog_cluster::peer::{ActiveController, Node};
 use corelog_protocol::messages::ApiVersionsResponse;
@@ -90,7 +90,7 @@ impl Cluster {
     /// Here at once; on another core before any job that this core sends there later.
     fn update_all_cores(&self, shard: &Shard, update: impl Fn(&Cluster) + Clone + Send + 'static) {
         update(self);
-        for core in (0..shard.shard_count()).map(ShardIndex).filter(|core| *core != shard.index) {
+        for core in all_cores(shard).filter(|core| *core != shard.index) {
             let update = update.clone();
             shard.post(core, move |shard| update(&shard.cluster));
         }

@@ -9,7 +9,7 @@ use crate::shard::changes::change_metadata;
 use crate::shard::failure::dir_failed;
 use crate::shard::maintenance::stray_logs;
 use crate::shard::replicas::{Job, Lease};
-use crate::shard::{CONTROLLER, Shard, ShardIndex};
+use crate::shard::{CONTROLLER, Shard, post_all};
 use corelog_base::local::Event;
 use corelog_base::{ErrorCode, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::controller::assign_directory;
@@ -89,13 +89,9 @@ impl Mover {
             target_after_swap: Cell::new(None),
         });
         self.moves.borrow_mut().insert(id, one.clone());
-        let unfinished = dirs.take_unfinished_move(&partition.name);
-        let (resumed, other) = if unfinished.as_ref().is_some_and(|(at, _)| *at == target) {
-            (unfinished, None)
-        } else {
-            (None, unfinished)
-        };
-        set_aside_unfinished(shard, &partition.name, other);
+        let mut unfinished = dirs.take_unfinished_move(&partition.name);
+        let resumed = unfinished.take_if(|(at, _)| *at == target);
+        set_aside_unfinished(shard, &partition.name, unfinished);
         // Compaction would make the log differ from what is copied already.
         let lease = resumed.is_some().then(|| shard.replicas.leases.request(id, Job::LogDirMove));
         let copy = LogCopy::new(partition.name.clone(), &dirs.dirs()[target], resumed.map(|(_, path)| path));
@@ -220,7 +216,7 @@ async fn attempt(copier: &Copier, lease: &mut Option<Lease>) -> Result<(), Ended
     or(lease.granted(), copier.until_ended()).await;
     let ended = copier.copy_and_swap().await;
     shard.shared.moves.end();
-    (0..shard.shard_count()).for_each(|core| shard.post(ShardIndex(core), |shard| shard.log_dir_mover.freed.notify()));
+    post_all(shard, |shard| shard.log_dir_mover.freed.notify());
     ended
 }
 

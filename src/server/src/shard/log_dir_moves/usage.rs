@@ -1,6 +1,7 @@
 //! What this core's logs take up, for DescribeLogDirs.
 
 use crate::shard::Shard;
+use crate::shard::failure::dir_of;
 use corelog_base::TopicPartition;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -25,10 +26,8 @@ pub fn logs_in_dirs(shard: &Rc<Shard>) -> Vec<LogInDir> {
     let mut all = Vec::new();
     for partition in shard.open_partitions() {
         let high_watermark = partition.high_watermark();
-        let (dir, bytes, end) = partition.with_log(|log| {
-            let dir = log.dir().parent().map(PathBuf::from).unwrap_or_default();
-            (dir, log.size_bytes(), log.end_offset())
-        });
+        let dir = dir_of(&partition).unwrap_or_default();
+        let (bytes, end) = partition.with_log(|log| (log.size_bytes(), log.end_offset()));
         let name = partition.name.clone();
         if let Some(moving) = shard.log_dir_mover.move_of(&partition.id)
             && let Some(target) = shard.shared.log_dirs.dirs().get(moving.target)

@@ -6,8 +6,7 @@
 
 use super::cleaner::wake_cleaner;
 use crate::partition::Partition;
-use crate::shard::{Shard, ShardIndex};
-use corelog_base::local::join_all;
+use crate::shard::{Shard, call_all};
 use corelog_base::{TimestampMs, TopicIdPartition, Uuid};
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_log::backup::{BackupHold, LogState, Staging, staging_dir};
@@ -135,11 +134,8 @@ async fn ask_each_core<R: Send + 'static>(
     shard: &Rc<Shard>,
     ask: impl Fn(&Rc<Shard>) -> R + Clone + Send + 'static,
 ) -> Result<Vec<R>, BackupError> {
-    let calls = (0..shard.shard_count()).map(|core| {
-        let ask = ask.clone();
-        shard.call(ShardIndex(core), move |core| async move { ask(&core) })
-    });
-    join_all(calls.collect()).await.into_iter().map(|answer| answer.map_err(|_| BackupError::Stopping)).collect()
+    let answers = call_all(shard, move |core| async move { ask(&core) }).await;
+    answers.into_iter().map(|answer| answer.map_err(|_| BackupError::Stopping)).collect()
 }
 
 fn is_unchanged(shard: &Shard, (id, generation, _): &Captured) -> bool {

@@ -5,9 +5,8 @@ use super::retention::delete_all_old;
 use crate::partition::Partition;
 use crate::shard::failure::dir_failed;
 use crate::shard::opening::reopen_logs;
-use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices};
+use crate::shard::{CONTROLLER, Shard, SharedServices, call_all, post_all};
 use corelog_base::TopicIdPartition;
-use corelog_base::local::join_all;
 use corelog_log::directories::dir::LogDir;
 use corelog_log::directories::reserve;
 use corelog_ring::{errno, runtime};
@@ -65,10 +64,14 @@ impl FullDisks {
     /// A log could not be made or opened for want of space: it is as soon as there is some.
     pub(in crate::shard) fn wait_for_space(&self, shard: &Rc<Shard>, id: TopicIdPartition, dir: &LogDir) {
         self.waiting.borrow_mut().insert(id);
-        dir.health().set_full();
-        if dir.health().takes_care() {
-            recover_space(shard, dir.path());
-        }
+        mark_full(shard, dir);
+    }
+}
+
+fn mark_full(shard: &Rc<Shard>, dir: &LogDir) {
+    dir.health().set_full();
+    if dir.health().takes_care() {
+        recover_space(shard, dir.path());
     }
 }
 
@@ -83,12 +86,8 @@ pub(in crate::shard) fn handle_disk_full(shard: &Rc<Shard>, partition: &Partitio
 /// The metadata log found no space: what it may need is given up for it.
 pub(in crate::shard) fn metadata_dir_full(shard: &Rc<Shard>) {
     let dir = &shard.shared.config.metadata_log_dir;
-    let known = shard.shared.log_dirs.dirs().iter().find(|one| one.path() == dir);
-    if let Some(health) = known.map(|one| one.health()) {
-        health.set_full();
-        if health.takes_care() {
-            recover_space(shard, dir);
-        }
+    if let Some(known) = shard.shared.log_dirs.dirs().iter().find(|one| one.path() == dir) {
+        mark_full(shard, known);
     }
 }
 
@@ -97,9 +96,7 @@ async fn reopen_everywhere(shard: Rc<Shard>) -> bool {
     // No image is taken meanwhile: that opens and deletes logs as well.
     let _turn = shard.metadata_writer.change_lock().lock().await;
     let _publishing = shard.metadata_writer.publishing_lock().lock().await;
-    let cores = (0..shard.shard_count()).map(ShardIndex);
-    let reopened = join_all(cores.map(|core| shard.call(core, reopen_logs)).collect()).await;
-    reopened.into_iter().all(|done| done.unwrap_or(false))
+    call_all(&shard, reopen_logs).await.into_iter().all(|done| done.unwrap_or(false))
 }
 
 fn recover_space(shard: &Rc<Shard>, dir: &Path) {
@@ -114,12 +111,10 @@ fn recover_space(shard: &Rc<Shard>, dir: &Path) {
         let path = dir.clone();
         let mut released = runtime::blocking(move || reserve::release(&path)).await;
         while released.is_ok() && !shard.is_stopping() {
-            for core in (0..shard.shard_count()).map(ShardIndex) {
-                shard.post(core, |shard| {
-                    shard.maintenance.journals.wake();
-                    runtime::spawn_background(delete_all_old(shard.clone())).detach();
-                });
-            }
+            post_all(&shard, |shard| {
+                shard.maintenance.journals.wake();
+                runtime::spawn_background(delete_all_old(shard.clone())).detach();
+            });
             runtime::sleep(LOOK_EVERY).await;
             let path = dir.clone();
             match runtime::blocking(move || reserve::hold_proved(&path)).await {
@@ -128,7 +123,7 @@ fn recover_space(shard: &Rc<Shard>, dir: &Path) {
                 }
                 // Inodes may be what is wanting.
                 Ok(()) => {}
-                Err(e) if errno::is_disk_full(&e) || errno::is_out_of_descriptors(&e) => {}
+                Err(e) if errno::is_lack_of_resources(&e) => {}
                 Err(e) => released = Err(e),
             }
         }

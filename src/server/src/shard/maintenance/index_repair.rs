@@ -27,11 +27,7 @@ async fn repair_segment(shard: &Rc<Shard>, id: TopicIdPartition) -> bool {
     let open = || shard.partition(&id).filter(|_| !shard.is_stopping());
     let Some(job) = open().and_then(|partition| partition.with_log(|log| log.begin_mend())) else { return false };
     // The partition is not held meanwhile: it may be closed or deleted.
-    let (job, done) = runtime::blocking_in_background(move || {
-        let done = job.run();
-        (job, done)
-    })
-    .await;
+    let (done, job) = runtime::blocking_in_background(move || (job.run(), job)).await;
     let Some(partition) = open() else { return false };
     let (name, base) = (partition.name.clone(), job.base());
     let (mended, failed) = match done {
@@ -52,7 +48,7 @@ async fn repair_segment(shard: &Rc<Shard>, id: TopicIdPartition) -> bool {
             );
         }
         Some(e) if e.kind() == io::ErrorKind::NotFound => {}
-        Some(e) if errno::is_disk_full(&e) || errno::is_out_of_descriptors(&e) => {
+        Some(e) if errno::is_lack_of_resources(&e) => {
             tracing::warn!(
                 topic = %name.topic, partition = %name, error = %e,
                 "cannot write the rebuilt indexes of segment {base}"

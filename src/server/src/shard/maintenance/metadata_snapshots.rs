@@ -29,12 +29,9 @@ impl MetadataSnapshots {
             let shard = shard.clone();
             runtime::spawn_background(async move {
                 runtime::sleep(wait).await;
-                shard.maintenance.metadata_snapshots.awaited.set(false);
-                let again = shard.clone();
-                shard
-                    .metadata_writer
-                    .with_log(move |log| again.maintenance.metadata_snapshots.write_when_due(&again, log))
-                    .await;
+                let snapshots = &shard.maintenance.metadata_snapshots;
+                snapshots.awaited.set(false);
+                shard.metadata_writer.with_log(|log| snapshots.write_when_due(&shard, log)).await;
             })
             .detach();
         }

@@ -15,14 +15,15 @@ use crate::shard::maintenance::cleaner::wake_cleaner;
 use crate::shard::maintenance::flush::plan_flush_at;
 use crate::shard::maintenance::journal::uses_journal;
 use crate::shard::replicas::Job;
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::{Shard, ShardIndex, call_all};
 use corelog_base::local::{Sender, join_all};
 use corelog_base::topic::is_internal;
 use corelog_base::{ErrorCode, IdMap, Instant, TopicIdPartition};
+use corelog_cluster::peer::before;
 use corelog_cluster::replication::RefusedBatches;
 use corelog_ring::runtime;
-use futures_lite::future::or;
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,13 +128,9 @@ async fn relocate(shard: &Rc<Shard>, assignments: &[Assignment]) -> usize {
     let pause_max = shard.shared.config.move_pause_max;
     let deadline = shard.now().mono.plus(pause_max);
     let moving = Arc::new(assignments.iter().copied().collect::<Moving>());
-    let paused = on_all_cores(shard, move |core| core.placement.locations.begin_move(moving.clone()));
-    let timeout = async {
-        runtime::sleep_until(deadline).await;
-        false
-    };
+    let paused = call_all(shard, move |core| ready(core.placement.locations.begin_move(moving)));
     let mut moved = Vec::new();
-    if or(paused, timeout).await {
+    if before(deadline, paused).await.is_some_and(|answers| answers.iter().all(|answer| *answer == Ok(true))) {
         let until = deadline.min(shard.now().mono.plus(pause_max / IN_USE_WAIT_DIVISOR));
         let mut by_owner: BTreeMap<ShardIndex, Vec<Assignment>> = BTreeMap::new();
         assignments.iter().for_each(|it| by_owner.entry(shard.placement.owner_of(&it.0)).or_default().push(*it));
@@ -144,21 +141,12 @@ async fn relocate(shard: &Rc<Shard>, assignments: &[Assignment]) -> usize {
     if !moved.is_empty() {
         owners = Arc::new(owners.after(&mut moved, |topic_id| shard.borrow_image().topic_by_id(topic_id).is_some()));
     }
-    let resume = move |core: &Shard| {
-        core.placement.locations.end_move(owners.clone());
-        true
+    let resume = move |core: Rc<Shard>| {
+        core.placement.locations.end_move(owners);
+        ready(())
     };
-    on_all_cores(shard, resume).await;
+    call_all(shard, resume).await;
     moved.len()
-}
-
-/// True if `act` returned true on every core.
-async fn on_all_cores(shard: &Rc<Shard>, act: impl Fn(&Shard) -> bool + Clone + Send + 'static) -> bool {
-    let calls = (0..shard.shard_count()).map(|core| {
-        let act = act.clone();
-        shard.call(ShardIndex(core), move |core| std::future::ready(act(&core)))
-    });
-    join_all(calls.collect()).await.into_iter().all(|answer| answer == Ok(true))
 }
 
 /// What one core sends to another.
