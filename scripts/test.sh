@@ -274,8 +274,10 @@ fi
 step "Debian packages" install_packages $missing
 # What is fetched comes while the compiler works.
 start "python packages" python_packages
-start "Apache Kafka tools" kafka_jars
-start "object stores" object_stores
+if [ "$only" != packages ]; then
+  start "Apache Kafka tools" kafka_jars
+  start "object stores" object_stores
+fi
 case $only in
   quick)
     # With a test among the targets the features are those of cargo test, so the two share one build.
@@ -287,7 +289,7 @@ case $only in
     scenario_tools
     CORELOG_BIN=$target/debug/corelog scenarios clients "$@"; finish ;;
   packages)
-    require "release build" "python packages" "Apache Kafka tools" "object stores"
+    require "release build" "python packages"
     start_packaging; collect packaging; scenarios packages packages "$@"; finish ;;
   clients) scenario_tools; require "release build"; scenarios clients "$@"; finish ;;
 esac

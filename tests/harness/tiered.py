@@ -67,6 +67,10 @@ def health(node):
     return json.loads(get(node, "/health")[1])
 
 
+def warnings(broker):
+    return [(it["partition"], it["kind"]) for it in health(broker).get("log_warnings", [])]
+
+
 def catalog(root, subject="*"):
     """The content of each file of the catalog. A name with `#` is an unfinished write, which a restore does not see."""
     return {file: file.read_bytes() for file in sorted(root.glob(f"corelog/catalog/v2/{subject}.*")) if "#" not in file.name}

@@ -109,7 +109,7 @@ BUGS = [
         "deleted records return after a restart",
         "retention",
         "log/src/recovery/loss.rs",
-        "return known.log_start",
+        "return checkpoint",
         "return Offset::ZERO",
     ),
     # Compaction
@@ -145,7 +145,7 @@ BUGS = [
         "a commit marker goes before its records",
         "compaction",
         "log/src/cleaner/transactions.rs",
-        "!self.committed.remove(&producer)",
+        "self.committed.remove(&producer).is_none()",
         "true",
     ),
     # Producers and transactions

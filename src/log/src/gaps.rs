@@ -40,6 +40,10 @@ pub struct GapHistory {
     pub source_compacted_before: Offset,
     /// The log may have keys that were deleted, or lack values. Only an operator resets this.
     pub may_differ: bool,
+    /// Of the expired tombstones and markers that the last compaction kept for an absent replica.
+    pub held_bytes: u64,
+    /// The base offsets of the segments before `compacted_before`, as the last compaction left them.
+    pub segments: Vec<Offset>,
     /// Offsets that a repair found on no replica.
     lost: Vec<Range<Offset>>,
 }
@@ -66,6 +70,15 @@ pub struct Fill {
     /// The source may have records that compaction had removed here.
     pub may_add_records: bool,
     pub has_transactions: bool,
+    /// The records that the source's later tombstones delete were left out.
+    pub is_filtered: bool,
+}
+
+impl Fill {
+    /// Whether the source may have values whose tombstones are gone from a log with the compaction `own`.
+    pub fn may_revive_keys(&self, own: Compaction) -> bool {
+        own.tombstones_removed_before > self.offsets.end.max(self.source.finished_before)
+    }
 }
 
 static NO_GAPS: GapHistory = GapHistory {
@@ -74,6 +87,8 @@ static NO_GAPS: GapHistory = GapHistory {
     copied_before: Offset::ZERO,
     source_compacted_before: Offset::ZERO,
     may_differ: false,
+    held_bytes: 0,
+    segments: Vec::new(),
     lost: Vec::new(),
 };
 
@@ -122,7 +137,7 @@ impl GapHistory {
         let (Range { start, end }, source) = (fill.offsets.clone(), fill.source);
         let removed_before = source.tombstones_removed_before.min(end);
         let lacks_tombstone = fill.has_gap && start > log_start && removed_before > start.max(own.finished_before);
-        let revives_key = own.tombstones_removed_before > end.max(source.finished_before);
+        let revives_key = !fill.is_filtered && fill.may_revive_keys(own);
         // Compaction drops a transaction from the index together with its aborted records.
         let revives_aborted = fill.has_transactions && own.started_before > end && source.finished_before < end;
         self.may_differ |= lacks_tombstone || (fill.may_add_records && (revives_key || revives_aborted));
@@ -161,6 +176,7 @@ impl GapHistory {
     pub fn with_checkpoint(mut self, cleaned: Option<Offset>) -> Self {
         if let Some(cleaned) = cleaned.filter(|cleaned| *cleaned > self.compacted_before) {
             self.note_compaction(cleaned, cleaned);
+            (self.held_bytes, self.segments) = (0, Vec::new());
         }
         self
     }
@@ -177,12 +193,15 @@ impl GapHistory {
             copied_before,
             source_compacted_before,
             may_differ,
+            held_bytes,
+            segments,
             lost,
         } = self;
         let offsets =
             format!("{compacted_before} {tombstones_removed_before} {copied_before} {source_compacted_before}");
         let lost = String::from_iter(lost.iter().map(|range| format!("{} {}\n", range.start, range.end)));
-        let body = format!("0\n{offsets} {}\n{lost}", u8::from(*may_differ));
+        let bases = String::from_iter(segments.iter().map(|base| format!(" {base}")));
+        let body = format!("0\n{offsets} {} {held_bytes}\n{}{bases}\n{lost}", u8::from(*may_differ), segments.len());
         format!("{:08x}\n{body}", crc32c::crc32c(body.as_bytes()))
     }
 
@@ -190,13 +209,18 @@ impl GapHistory {
         let (_, body) =
             text.split_once('\n').filter(|(crc, body)| *crc == format!("{:08x}", crc32c::crc32c(body.as_bytes())))?;
         let numbers: Vec<i64> = body.split_whitespace().map(|word| word.parse().ok()).collect::<Option<_>>()?;
-        let [0, compacted, removed, copied, source, may_differ, ref lost @ ..] = numbers[..] else { return None };
+        let [0, compacted, removed, copied, source, may_differ, held, count, ref rest @ ..] = numbers[..] else {
+            return None;
+        };
+        let (segments, lost) = rest.split_at_checked(count.try_into().ok()?)?;
         Some(Self {
             compacted_before: Offset(compacted),
             tombstones_removed_before: Offset(removed),
             copied_before: Offset(copied),
             source_compacted_before: Offset(source),
             may_differ: may_differ != 0,
+            held_bytes: held.try_into().ok()?,
+            segments: segments.iter().copied().map(Offset).collect(),
             lost: lost.chunks_exact(2).map(|pair| Offset(pair[0])..Offset(pair[1])).collect(),
         })
     }

@@ -13,7 +13,7 @@ from harness.coordinators import OFFSETS, TRANSACTIONS, TransactionalProducer, a
 from harness.logs import replica
 from harness.observe import metric
 from harness.process import run
-from harness.tiered import health
+from harness.tiered import health, warnings
 
 pytestmark = pytest.mark.corelog
 EAGER = {"cleanup_policy": "compact", "delete_retention_ms": 200, "segment_ms": 50, "min_cleanable_dirty_ratio": 0}
@@ -88,10 +88,6 @@ def compact_until_expired(cluster, topic, brokers, churn=None):
     next_round()
 
 
-def warnings(broker):
-    return [(it["partition"], it["kind"]) for it in health(broker).get("log_warnings", [])]
-
-
 def is_untouched(broker):
     return not warnings(broker) and not list(broker.data.glob("*-stray")) and not metric(broker, "corelog_replica_rebuilds_total")
 
@@ -117,6 +113,9 @@ def test_a_deleted_key_stays_deleted_and_an_absent_broker_does_not_hold_up_compa
     for id in (1, 2):
         compact_until(cluster, topic, lambda: values(cluster[id], topic, "gone") == [None])
         compact_until(cluster, topic, lambda: metric(cluster[id], "corelog_held_tombstone_bytes", broker=3) > 0)
+    if leave == "stop":
+        cluster[2].restart()
+        wait_for(lambda: metric(cluster[2], "corelog_held_tombstone_bytes", broker=3) > 0, "the metric outlasts a restart", 30)
     cluster.start().wait_for_isr(topic)
     assert is_untouched(cluster[3])
     assert table(cluster, topic, 3) == {"kept": "new", "churn": "x"}
@@ -222,6 +221,33 @@ def test_damage_in_a_compacted_range_is_filled_and_brings_no_deleted_key_back(cl
     cluster.start()
     wait_for(lambda: health(cluster[3])["status"] == "ok" and is_untouched(cluster[3]), lambda: f"the repair: {health(cluster[3])}", 60)
     assert table(cluster, "damaged", 3) == {"churn": "x", "first": "x", "second": "x"}
+
+
+def test_a_repair_from_a_replica_that_never_compacted_brings_no_deleted_key_back(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], **PROPERTIES)
+    cluster[2].properties["log.cleaner.enable"] = "false"
+    cluster.start().create_topic("t", [[1, 2]], **EAGER, segment_bytes=1 << 20)
+    # No two of the large values fit into a segment.
+    large = "v" * 600_000
+    write(cluster, "t", first=large)
+    write(cluster, "t", second=large, gone="secret")
+    write(cluster, "t", third=large, gone=None)
+    compact_until_expired(cluster, "t", [1])
+    cluster[1].stop()
+    assert not values(cluster[1], "t", "gone")
+    for file in cluster[1].partition_dir("t").glob(f"{1:020}.*"):
+        file.unlink()
+    cluster.start()
+    wait_for(lambda: values(cluster[1], "t", "second") and health(cluster[1])["status"] == "ok", lambda: f"the repair: {health(cluster[1])}", 60)
+    assert set(table(cluster, "t", 1)) == {"first", "second", "third", "churn"} and is_untouched(cluster[1])
+
+    cluster[2].stop()
+    (cluster[2].partition_dir("t") / "partition.metadata").write_text("junk")
+    cluster.start()
+    wait_for(lambda: warnings(cluster[2]) == [("t-0", "repair")], "a log that cannot be opened waits for an order", 60)
+    assert values(cluster[2], "t", "first") and not list(cluster[2].data.glob("*-stray"))
+    replica(cluster[2], "--rebuild", "t-0")
+    assert set(table(cluster, "t", 2)) == {"first", "second", "third", "churn"}
 
 
 @pytest.mark.parametrize("decision", ["rebuild", "accept"])

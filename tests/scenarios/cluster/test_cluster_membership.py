@@ -196,7 +196,8 @@ def test_no_replica_is_placed_on_a_broker_whose_directories_are_cordoned(cluster
 def test_apache_kafka_and_corelog_take_turns_on_one_directory(cluster):
     broker = cluster[1]
     filled(cluster, "turns", [1, 2, 3], min_insync_replicas=3)
-    wait_for_log(broker, "of the metadata log; its log start offset is now")
+    first_segment = broker.partition_dir("__cluster_metadata") / f"{0:020}.log"
+    wait_for(lambda: not first_segment.exists(), "the metadata log starts at a snapshot")
     for kind in (JAVA, CORELOG):
         broker.stop()
         for arguments in (["--config", broker.file], [broker.data]):

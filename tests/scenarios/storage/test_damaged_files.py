@@ -13,7 +13,7 @@ from harness.loopfs import LoopFs
 from harness.observe import ADMIN, metric
 from harness.paths import SCRATCH
 from harness.process import run
-from harness.tiered import Standalone, health
+from harness.tiered import Standalone, health, warnings
 
 pytestmark = pytest.mark.corelog
 #: each takes a segment
@@ -39,10 +39,6 @@ def offsets(broker, topic):
     return list(map(int, run(kcat(broker, "-C", "-t", topic, "-e", "-f", "%o ")).out.split()))
 
 
-def warnings(broker):
-    return [(it["partition"], it["kind"]) for it in health(broker).get("log_warnings", [])]
-
-
 def test_a_vanished_segment_stops_the_compaction_of_its_own_log_until_the_next_start(make_broker):
     node = Standalone(broker := make_broker(log_cleaner_backoff_ms=50, **ADMIN).start())
     broken, other = with_segments(node, "broken"), with_segments(node, "other")
@@ -56,6 +52,46 @@ def test_a_vanished_segment_stops_the_compaction_of_its_own_log_until_the_next_s
     broker.restart()
     wait_for(lambda: offsets(broker, "broken") == [3], "the damaged log is compacted", 30)
     assert warnings(broker) == [("broken-0", "records_lost")] and other[3].exists()
+
+
+def test_a_transaction_that_holds_up_compaction_for_too_long_is_reported(make_broker):
+    node = Standalone(broker := make_broker(log_cleaner_backoff_ms=50, transaction_state_log_num_partitions=1, **ADMIN).start())
+    node.create_topic("t", [[1]], segment_bytes=1 << 20)
+    node.ask(10, 3, Key="any", KeyType=1)
+    node.wait_for_leader(TRANSACTIONS)
+    producer = TransactionalProducer(node, "t")
+    producer.send(0, "open")
+    assert not any(node.produce("t", [value]) for value in VALUES)
+    configure(node, "t", "cleanup.policy", "compact")
+    broker.stop()
+    for file in broker.data.glob("t-0/*.log"):
+        os.utime(file, (file.stat().st_mtime - 3600,) * 2)
+    broker.start()
+    wait_for(lambda: warnings(broker) == [("t-0", "compaction")], "the warning", 30)
+    producer.end(commit=True)
+    wait_for(lambda: health(broker)["status"] == "ok", "the end of the warning", 30)
+
+
+def test_compaction_stops_at_an_abort_that_the_transaction_index_lacks(make_broker):
+    node = Standalone(broker := make_broker(log_cleaner_backoff_ms=50, transaction_state_log_num_partitions=1, **ADMIN).start())
+    node.create_topic("t", [[1]], segment_bytes=1 << 20)
+    node.ask(10, 3, Key="any", KeyType=1)
+    node.wait_for_leader(TRANSACTIONS)
+    producer = TransactionalProducer(node, "t")
+    producer.send(0, "aborted")
+    producer.end(commit=False)
+    wait_for(lambda: is_stable(node, "t", 0), "the marker is written")
+    assert not any(node.produce("t", [value]) for value in VALUES)
+    broker.stop()
+    [index] = broker.data.glob("t-0/*.txnindex")
+    index.unlink()
+    broker.start()
+    configure(node, "t", "cleanup.policy", "compact")
+    wait_for(lambda: "lacks the abort at offset 1" in str(health(broker)), "the warning", 30)
+    broker.stop()
+    index.with_suffix(".index").unlink()
+    broker.start()
+    wait_for(lambda: offsets(broker, "t") == [5], "the advice lets compaction go on", 30)
 
 
 def test_a_lost_end_is_reported_until_an_operator_accepts_it(make_broker):

@@ -9,8 +9,9 @@ from kafka import KafkaProducer
 from harness.cluster import wait_for
 from harness.logs import begin_move, configure, move, read
 from harness.loopfs import LoopFs
+from harness.observe import ADMIN
 from harness.paths import SCRATCH
-from harness.tiered import FIRST_TIMESTAMP, Standalone
+from harness.tiered import FIRST_TIMESTAMP, Standalone, warnings
 
 pytestmark = [pytest.mark.corelog, pytest.mark.loop_mount]
 
@@ -26,7 +27,7 @@ def disk():
 def node(disk, make_broker, tmp_path):
     """Has the topics `small` and `large`, on such disks."""
     dirs = {"large": tmp_path / "data", "small": disk.path / "data"}
-    node = Standalone(make_broker(log_dirs=",".join(map(str, dirs.values())), log_cleaner_backoff_ms=100).start())
+    node = Standalone(make_broker(log_dirs=",".join(map(str, dirs.values())), log_cleaner_backoff_ms=100, **ADMIN).start())
     for topic, log_dir in dirs.items():
         node.create_topic(topic, [[1]], segment_ms=60_000, min_cleanable_dirty_ratio=0.01)
         move(node, topic, log_dir)
@@ -60,7 +61,7 @@ def test_a_log_without_space_for_its_compaction_holds_up_no_other(disk, node):
                 producer.send(topic, bytes(900_000), b"%d" % key, timestamp_ms=FIRST_TIMESTAMP + minutes * 60_000).get(30)
     ballast = disk.fill()
     configure(node, "small", "cleanup.policy", "compact")
-    wait_for_log(node, "No space left")
+    wait_for(lambda: ("small-0", "compaction") in warnings(node.broker), "the first log cannot be compacted", 60)
     configure(node, "large", "cleanup.policy", "compact")
     wait_for(lambda: 0 not in read(node, "large"), "the other log is compacted", 60)
     ballast.unlink()

@@ -6,7 +6,9 @@ use crate::node::Node;
 use crate::random::{one_in, pick};
 use crate::replica_log;
 use corelog::base::Offset;
-use corelog::log::format::checkpoint::{CLEANED, HIGH_WATERMARKS, LOG_STARTS, OffsetCheckpoint, RECOVERY_POINTS};
+use corelog::log::format::checkpoint::{
+    CLEANED, HIGH_WATERMARKS, LOG_STARTS, LOG_STARTS_COPY, OffsetCheckpoint, RECOVERY_POINTS,
+};
 use corelog::log::format::files::LEADER_EPOCH_CHECKPOINT;
 use corelog::log::format::names;
 use corelog::ring::fs;
@@ -91,9 +93,13 @@ impl FileDamage {
                 snapshots
                     .try_for_each(|it| edit(&dir.join(it.name), |bytes| bytes.iter_mut().skip(8).for_each(|b| *b ^= 1)))
             }
-            Self::CheckpointRemoved => {
-                fs::remove_file(&log_dir.join(pick(&[RECOVERY_POINTS, LOG_STARTS, HIGH_WATERMARKS, CLEANED])))
-            }
+            Self::CheckpointRemoved => fs::remove_file(&log_dir.join(pick(&[
+                RECOVERY_POINTS,
+                LOG_STARTS,
+                LOG_STARTS_COPY,
+                HIGH_WATERMARKS,
+                CLEANED,
+            ]))),
             Self::LogStartBeyondEnd => raise_checkpoint(LOG_STARTS, 1 << 20),
             Self::LogStartRaised => raise_checkpoint(LOG_STARTS, *active_base),
             Self::HighWatermarkBeyondEnd => raise_checkpoint(HIGH_WATERMARKS, 1 << 20),

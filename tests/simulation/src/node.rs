@@ -225,13 +225,22 @@ impl Node {
     /// Whether its replica of the first partition of `topic` warns that it may have missed tombstones or markers.
     pub fn may_differ(&self, topic: &str) -> bool {
         let warning = (TopicPartition::new(topic, 0), "may_differ");
-        self.broker_shard().is_some_and(|shard| shard.log_warnings().contains(&warning))
+        self.broker_shard().is_some_and(|shard| shard.log_warnings().into_iter().any(|it| (it.0, it.1) == warning))
     }
 
     pub fn rebuild_replica(&self, topic: &str) {
         // The replica is reported as lost meanwhile.
         self.has_had_disk_fault.set(true);
         self.broker_shard().expect("a running broker").rebuild_replica(TopicPartition::new(topic, 0));
+    }
+
+    /// What an operator does when `/health` asks for it.
+    pub fn order_requested_rebuilds(&self) {
+        let Some(shard) = self.broker_shard().filter(|_| self.is_ready()) else { return };
+        for (name, ..) in shard.log_warnings().into_iter().filter(|(_, _, cause)| cause.contains("--rebuild")) {
+            crate::coverage::count("rebuilds that a broker asked for");
+            shard.rebuild_replica(name);
+        }
     }
 
     pub fn accept_replica(&self, topic: &str) {

@@ -166,6 +166,7 @@ async fn check_preservation(cluster: Rc<Cluster>) {
 async fn supervise(cluster: Rc<Cluster>) {
     loop {
         cluster.restart_exited_nodes();
+        cluster.brokers().iter().for_each(|node| node.order_requested_rebuilds());
         for node in cluster.brokers().iter().filter(|node| node.has_unopened_dir() && node.is_ready()) {
             coverage::count("restarts for a log directory that was too full to open");
             outage::stop(node, None).await;

@@ -77,7 +77,7 @@ pub enum Situation {
 const DRILLS: &[(Situation, usize, usize)] = &[
     (Situation::FileDamage, 8, 10),
     (Situation::VanishedFiles, 2, 2),
-    (Situation::VanishedIndexes, 0, 0),
+    (Situation::VanishedIndexes, 1, 1),
     (Situation::RepairWait, 2, 0),
     (Situation::LongAbsence, 6, 0),
     (Situation::UncleanElection, 3, 0),

@@ -358,7 +358,14 @@ fn map_batch(
 ) -> Result<bool, String> {
     let header = batch.header();
     let void = if header.is_control() {
-        transactions.on_control(header, Marker::of(batch));
+        let marker = Marker::of(batch);
+        if transactions.is_unindexed_abort(header, marker) {
+            return Err(format!(
+                "the transaction index lacks the abort at offset {}; to rebuild it, stop the broker and delete this segment's .index",
+                header.base_offset()
+            ));
+        }
+        transactions.on_control(header, marker);
         true
     } else {
         transactions.on_data(header)

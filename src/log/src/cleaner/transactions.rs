@@ -5,7 +5,7 @@ use crate::format::txn_index::AbortedTxn;
 use corelog_base::{Offset, ProducerId};
 use corelog_record::{BatchHeader, BatchView, ControlType};
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap, HashSet};
+use std::collections::{BinaryHeap, HashMap};
 
 /// What a control batch says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,8 +42,8 @@ struct Ongoing {
 /// See the module.
 #[derive(Default)]
 pub struct Transactions {
-    /// Producers with a transaction that will be committed.
-    committed: HashSet<i64>,
+    /// Producers with a transaction that will be committed, and whether it has records left.
+    committed: HashMap<i64, bool>,
     /// Aborted ones that have begun, by producer.
     aborted: HashMap<i64, Ongoing>,
     /// Aborted ones further on: first offset, last, producer, last stable offset.
@@ -70,7 +70,7 @@ impl Transactions {
                 true
             }
             None => {
-                self.committed.insert(header.producer_id().0);
+                *self.committed.entry(header.producer_id().0).or_default() |= header.count() > 0;
                 false
             }
         }
@@ -87,9 +87,16 @@ impl Transactions {
                 Some(Ongoing { txn, has_data: true }) => (false, Some(txn)),
                 _ => (true, None),
             },
-            Marker::Commit => (!self.committed.remove(&producer), None),
+            Marker::Commit => (self.committed.remove(&producer).is_none(), None),
             Marker::Other => (false, None),
         }
+    }
+
+    /// Whether `marker` aborts records that the index does not name. They would supersede committed ones.
+    pub fn is_unindexed_abort(&mut self, header: &BatchHeader, marker: Marker) -> bool {
+        self.begin_up_to(header.last_offset().0);
+        let producer = header.producer_id().0;
+        marker == Marker::Abort && self.committed.get(&producer) == Some(&true) && !self.aborted.contains_key(&producer)
     }
 
     fn begin_up_to(&mut self, offset: i64) {

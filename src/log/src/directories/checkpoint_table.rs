@@ -18,6 +18,7 @@ const STRIPES: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CheckpointFile {
     RecoveryPoints,
+    LogStartsCopy,
     LogStarts,
     HighWatermarks,
     Cleaned,
@@ -25,11 +26,13 @@ pub(crate) enum CheckpointFile {
 
 impl CheckpointFile {
     /// In the order in which they are written.
-    pub const ALL: [Self; 4] = [Self::RecoveryPoints, Self::LogStarts, Self::HighWatermarks, Self::Cleaned];
+    pub const ALL: [Self; 5] =
+        [Self::RecoveryPoints, Self::LogStartsCopy, Self::LogStarts, Self::HighWatermarks, Self::Cleaned];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::RecoveryPoints => checkpoint::RECOVERY_POINTS,
+            Self::LogStartsCopy => checkpoint::LOG_STARTS_COPY,
             Self::LogStarts => checkpoint::LOG_STARTS,
             Self::HighWatermarks => checkpoint::HIGH_WATERMARKS,
             Self::Cleaned => checkpoint::CLEANED,

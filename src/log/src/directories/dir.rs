@@ -1,6 +1,8 @@
 //! A log directory: its identity, lock, clean shutdown marker and partitions. Blocking.
 
-use crate::directories::checkpoint_table::CheckpointFile::{self, Cleaned, HighWatermarks, LogStarts, RecoveryPoints};
+use crate::directories::checkpoint_table::CheckpointFile::{
+    self, Cleaned, HighWatermarks, LogStarts, LogStartsCopy, RecoveryPoints,
+};
 use crate::directories::checkpoint_table::{CheckpointTable, Offsets};
 use crate::directories::health::DirHealth;
 use crate::format::checkpoint::OffsetCheckpoint;
@@ -22,52 +24,20 @@ pub const LOCK: &str = ".lock";
 pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 /// Why a log directory cannot be used. Each is one sentence for the operator.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum LogDirError {
-    /// Another process holds `.lock`.
+    #[error("the log directory {} is in use by another process (its .lock is held)", .0.display())]
     Locked(PathBuf),
-    /// There is no `meta.properties`.
+    #[error("the log directory {} is not formatted: it has no {META_PROPERTIES}", .0.display())]
     NotFormatted(PathBuf),
-    /// `meta.properties` cannot be understood.
+    #[error("{file}: {1}", file = .0.join(META_PROPERTIES).display())]
     BadMetaProperties(PathBuf, MetaPropertiesError),
-    /// There is a `meta.properties`, which formatting never replaces.
+    #[error("{}: the directory is already formatted", .0.join(META_PROPERTIES).display())]
     AlreadyFormatted(PathBuf),
-    /// The directory holds topics but no `meta.properties`: it is never formatted.
+    #[error("the log directory {} holds topic directories but no {META_PROPERTIES}; refusing to format it", .0.display())]
     HoldsTopics(PathBuf),
-    /// The disk.
-    Io(PathBuf, io::Error),
-}
-
-impl std::fmt::Display for LogDirError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Locked(path) => {
-                write!(f, "the log directory {} is in use by another process (its .lock is held)", path.display())
-            }
-            Self::NotFormatted(path) => {
-                write!(f, "the log directory {} is not formatted: it has no {META_PROPERTIES}", path.display())
-            }
-            Self::BadMetaProperties(path, why) => write!(f, "{}: {why}", path.join(META_PROPERTIES).display()),
-            Self::AlreadyFormatted(path) => {
-                write!(f, "{}: the directory is already formatted", path.join(META_PROPERTIES).display())
-            }
-            Self::HoldsTopics(path) => write!(
-                f,
-                "the log directory {} holds topic directories but no {META_PROPERTIES}; refusing to format it",
-                path.display()
-            ),
-            Self::Io(path, error) => write!(f, "the log directory {}: {error}", path.display()),
-        }
-    }
-}
-
-impl std::error::Error for LogDirError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Io(_, error) => Some(error),
-            _ => None,
-        }
-    }
+    #[error("the log directory {dir}: {1}", dir = .0.display())]
+    Io(PathBuf, #[source] io::Error),
 }
 
 /// One partition's directory.
@@ -287,6 +257,19 @@ impl LogDir {
         }
     }
 
+    pub(crate) fn log_start_copy(&self, partition: &TopicPartition) -> Offset {
+        self.checkpoints.get(partition).get(LogStartsCopy).unwrap_or_default()
+    }
+
+    /// For a log start offset that the log's files confirm.
+    pub(crate) fn set_log_start(&self, partition: &TopicPartition, start: Offset) {
+        let start = Some(start).filter(|start| *start > Offset::ZERO);
+        self.checkpoints.update(partition, |it| {
+            it.set(LogStartsCopy, start);
+            it.set(LogStarts, start);
+        });
+    }
+
     /// False for a new log, and after someone has deleted the checkpoint file.
     pub(crate) fn has_recovery_point(&self, partition: &TopicPartition) -> bool {
         self.checkpoints.get(partition).get(RecoveryPoints).is_some()
@@ -304,6 +287,7 @@ impl LogDir {
             offsets.set(HighWatermarks, Some(entry.high_watermark));
             let lists_zero = offsets.get(LogStarts) == Some(Offset::ZERO);
             offsets.set(LogStarts, Some(entry.log_start).filter(|start| *start > Offset::ZERO || lists_zero));
+            offsets.set(LogStartsCopy, Some(entry.log_start).filter(|start| *start > Offset::ZERO));
         });
     }
 
@@ -316,7 +300,7 @@ impl LogDir {
     pub(crate) fn raise_log_start(&self, partition: &TopicPartition, start: Offset) -> bool {
         let is_behind = self.checkpoint(partition).log_start < start;
         if is_behind {
-            self.checkpoints.update(partition, |it| it.set(LogStarts, Some(start)));
+            self.set_log_start(partition, start);
         }
         is_behind
     }
@@ -367,6 +351,7 @@ impl LogDir {
     /// Says that everything was closed: the last thing before the process ends.
     pub fn write_clean_shutdown(&self, broker_epoch: i64) -> io::Result<()> {
         journal::discard(&self.path, &self.lock)?;
+        disk::delete_auxiliary(&self.path.join(LogStartsCopy.name()))?;
         let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
         fs::write_atomic(&self.path.join(CLEAN_SHUTDOWN), text.as_bytes())
     }
@@ -395,6 +380,10 @@ fn read_checkpoints(dir: &Path) -> io::Result<CheckpointTable> {
         if !fs::exists(&dir.join(file.name())) {
             table.mark_changed(file);
         }
+    }
+    // Apache Kafka, an older release or a restore leaves no copy.
+    if !fs::exists(&dir.join(LogStartsCopy.name())) && !fs::exists(&dir.join(CLEAN_SHUTDOWN)) {
+        table.load(LogStartsCopy, &OffsetCheckpoint::read(dir, LogStarts.name())?);
     }
     Ok(table)
 }

@@ -9,7 +9,7 @@ use crate::format::files::{
 };
 use crate::journal::Marker;
 use crate::recovery::found::start_after_deletion;
-use crate::recovery::loss::{Expected, confirmed_log_start};
+use crate::recovery::loss::{Expected, confirmed_log_start, find_lost_compacted_segments};
 use crate::recovery::progress::Progress;
 use crate::recovery::recover::{Recovery, UnrecoveredLog};
 use crate::removal::stray::{Cause, set_aside_log};
@@ -268,9 +268,11 @@ impl LogDirs {
             }
             write_partition_metadata(&path, wanted.id.topic_id)?;
         }
-        let log_start = confirmed_log_start(&path, &log.found, &known, at_start && dir.was_clean());
+        let log_start = confirmed_log_start(&log, known.log_start, dir.log_start_copy(&wanted.name));
+        if known.log_start > Offset::ZERO {
+            dir.set_log_start(&wanted.name, log_start);
+        }
         if std::mem::replace(&mut known.log_start, log_start) != log_start {
-            dir.set_checkpoint(known.clone());
             dir.write_checkpoints()?;
         }
         let recovery =
@@ -279,8 +281,9 @@ impl LogDirs {
             dir.list_log_start(&wanted.name);
         }
         let bytes_to_check = log.bytes_to_check(recovery);
-        let expected = Expected::of(&path, &log.found, &known, dir.was_clean(), &wanted.config);
         log.cleaned = dir.cleaned(&wanted.name);
+        find_lost_compacted_segments(&mut log)?;
+        let expected = Expected::of(&path, &log.found, &known, dir.was_clean(), &wanted.config);
         log.is_only_copy = !wanted.is_replicated;
         if self.marks_damage.load(Ordering::Relaxed) {
             log.can_be_repaired = true;

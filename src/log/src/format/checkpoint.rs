@@ -12,6 +12,8 @@ use std::sync::Arc;
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 /// Where each log begins, if later than its first segment.
 pub const LOG_STARTS: &str = "log-start-offset-checkpoint";
+/// A second copy of [`LOG_STARTS`], which confirms it after a crash. A clean shutdown deletes it.
+pub const LOG_STARTS_COPY: &str = "corelog-log-start-offsets";
 /// High watermarks.
 pub const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 /// Up to where the cleaner came.

@@ -35,8 +35,8 @@ pub struct Found {
     pub segments: BTreeMap<Offset, FoundSegment>,
     /// Producer snapshots.
     pub snapshots: BTreeSet<Offset>,
-    /// The base offsets that had an offset index and a time index, but no segment, not even one that was being deleted.
-    pub orphaned_indexes: BTreeSet<Offset>,
+    /// The base offsets that two indexes or the gap history name, without a segment, not even one that was being deleted.
+    pub lost_segments: BTreeSet<Offset>,
     /// The base offsets of the segments that were being deleted, and whether their offset index was renamed already.
     pub deleted_segments: BTreeMap<Offset, bool>,
     /// An earlier start found a segment missing.
@@ -88,7 +88,7 @@ pub fn find(dir: &Path) -> io::Result<Found> {
                 // The files that a compacted segment has replaced have its name, and do not explain its loss.
                 let was_being_deleted = found.deleted_segments.get(&base) == Some(&false);
                 if is_index && !orphans.insert(base) && !was_being_deleted {
-                    found.orphaned_indexes.insert(base);
+                    found.lost_segments.insert(base);
                 }
             }
         }
@@ -172,15 +172,10 @@ fn finish_swaps(dir: &Path) -> io::Result<()> {
     fs::sync_dir(dir)
 }
 
-fn next_offset_of(path: &Path, base: Offset) -> io::Result<Offset> {
+pub(super) fn next_offset_of(path: &Path, base: Offset) -> io::Result<Offset> {
     let file = File::open(path, OpenMode::Read)?;
     let len = file.len()?;
-    let mut scanner = Scanner::new(file, 0, len, false);
-    let mut next = base;
-    while let Some(Ok(batch)) = scanner.next()? {
-        next = batch.meta.last.plus(1);
-    }
-    Ok(next)
+    Ok(Scanner::new(file, 0, len, false).last_offset()?.map_or(base, |last| last.plus(1)))
 }
 
 #[cfg(test)]

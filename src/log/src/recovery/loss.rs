@@ -6,7 +6,8 @@ use crate::directories::dir::{CheckpointEntry, LogDir};
 use crate::directories::dirs::{LogDirs, locked};
 use crate::format::epochs::Epochs;
 use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, read_partition_metadata, restore_partition_metadata};
-use crate::recovery::found::{Found, FoundSegment};
+use crate::recovery::found::{Found, FoundSegment, next_offset_of};
+use crate::recovery::recover::UnrecoveredLog;
 use crate::removal::disk;
 use crate::removal::stray::{Cause, StrayLog, set_aside_log};
 use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
@@ -60,11 +61,11 @@ impl Expected {
     /// deleted or the log was just emptied. Blocking.
     pub(crate) fn of(path: &Path, found: &Found, known: &CheckpointEntry, was_clean: bool, config: &LogConfig) -> Self {
         let first = found.segments.keys().next().copied().unwrap_or_default();
-        let orphan = found.orphaned_indexes.range(known.log_start..).next().copied();
+        let orphan = found.lost_segments.range(known.log_start..).next().copied();
         let is_empty = found.segments.values().all(|segment| segment.size == 0);
         let last_deleted = found.deleted_segments.range(..first).next_back().map(|(base, _)| base);
         // After DeleteRecords the log start offset can be inside the missing segment.
-        let has_lost_first = found.orphaned_indexes.range(..first.min(known.log_start)).next_back() > last_deleted;
+        let has_lost_first = found.lost_segments.range(..first.min(known.log_start)).next_back() > last_deleted;
         // Compaction leaves `.deleted` files too, and emptying a log clears its epochs.
         let may_start_later = || {
             (last_deleted.is_some() && !config.compact)
@@ -94,7 +95,7 @@ impl Expected {
     /// Puts an empty segment in the place of each missing one, for a repair to fill. Without a first segment the log start offset
     /// would rise, and the other replicas would delete their records too. Blocking.
     pub(crate) fn hold_missing_segments(&self, path: &Path, found: &mut Found, log_start: Offset) -> io::Result<()> {
-        for base in self.missing_segment.into_iter().chain(found.orphaned_indexes.range(log_start..).copied()) {
+        for base in self.missing_segment.into_iter().chain(found.lost_segments.range(log_start..).copied()) {
             let Some((_, next)) = found.segments.range(base..).next().filter(|(next, _)| **next > base) else {
                 continue;
             };
@@ -126,17 +127,38 @@ fn first_epoch_start(path: &Path) -> Option<Offset> {
 }
 
 /// The checkpointed log start offset, or an earlier one if nothing confirms it. No checksum covers it, and the other replicas would
-/// delete their records too. Raising it also cuts the leader epochs, which a clean shutdown writes. Blocking.
-pub(crate) fn confirmed_log_start(path: &Path, found: &Found, known: &CheckpointEntry, was_clean: bool) -> Offset {
-    let first = found.segments.keys().next().copied().filter(|first| was_clean && *first < known.log_start);
-    let Some(start) = first.and_then(|_| first_epoch_start(path)).filter(|start| *start < known.log_start) else {
-        return known.log_start;
+/// delete their records too. Raising it also cuts the leader epochs, which Apache Kafka writes at once, and this program at the
+/// latest in a clean shutdown. Until then there is a `copy`. Blocking.
+pub(crate) fn confirmed_log_start(log: &UnrecoveredLog, checkpoint: Offset, copy: Offset) -> Offset {
+    let has_earlier = |first: &Offset| *first < checkpoint || log.config.tiered.is_some();
+    let is_doubtful = copy < checkpoint && log.found.segments.keys().next().is_some_and(has_earlier);
+    let by_epochs = is_doubtful.then(|| first_epoch_start(&log.dir)).flatten();
+    let Some(start) = by_epochs.map(|start| start.max(copy)).filter(|start| *start < checkpoint) else {
+        return checkpoint;
     };
     tracing::warn!(
-        dir = %path.display(),
-        "ignoring the checkpointed log start offset {}: the log started at offset {start} when it was closed", known.log_start
+        dir = %log.dir.display(),
+        "ignoring the checkpointed log start offset {checkpoint}: the log's other files say that it starts at offset {start}"
     );
     start
+}
+
+/// In the compacted part of a log, only the history tells a segment that is gone with its indexes from a gap. Blocking.
+pub(crate) fn find_lost_compacted_segments(log: &mut UnrecoveredLog) -> io::Result<()> {
+    let UnrecoveredLog { dir, found, gaps, cleaned, .. } = log;
+    // Another program has compacted since.
+    if *cleaned > Some(gaps.compacted_before) {
+        return Ok(());
+    }
+    for &base in gaps.segments.iter().filter(|base| !found.deleted_segments.contains_key(base)) {
+        if let Some((&previous, _)) = found.segments.range(..=base).next_back().filter(|(it, _)| **it < base)
+            && found.segments.range(base..).next().is_some()
+            && next_offset_of(&FileKind::Log.path(dir, previous), previous)? <= base
+        {
+            found.lost_segments.insert(base);
+        }
+    }
+    Ok(())
 }
 
 impl Log {

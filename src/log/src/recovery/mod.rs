@@ -1,5 +1,6 @@
 //! Opening a log, and rebuilding what is damaged or derived from its batches.
 
+pub mod deleted_keys;
 pub(crate) mod found;
 pub mod loss;
 pub mod mend;

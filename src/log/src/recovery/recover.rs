@@ -34,6 +34,7 @@ pub struct UnrecoveredLog {
     pub(super) config: Arc<LogConfig>,
     topic_id: Option<Uuid>,
     pub(crate) found: Found,
+    pub(super) gaps: GapHistory,
     /// The cleaner's checkpoint: gaps before it are no damage, whatever the topic's policy is now.
     pub(crate) cleaned: Option<Offset>,
     /// A member's log that has a recovery point. Its cleaner stays below that, so a later gap between segments is a lost end.
@@ -63,6 +64,7 @@ impl UnrecoveredLog {
         let found = if created { Found::default() } else { find(&dir)? };
         let topic_id = if created { None } else { files::read_partition_metadata(&dir)? };
         Ok(Self {
+            gaps: if found.has_gaps_file { GapHistory::read(&dir)? } else { GapHistory::default() },
             partition,
             dir,
             config: config.into(),
@@ -158,9 +160,8 @@ impl UnrecoveredLog {
         let never_flushed = recovery.recovery_point == Offset::ZERO && (end == Offset::ZERO || !recovery.clean);
         let flushed = if recovery.clean { end } else { recovery.recovery_point.max(first_base).clamp(start, end) };
         let active = segments.back().map_or_else(|| Segment::new(start, now.wall), Segment::clone);
-        let gaps = if self.found.has_gaps_file { GapHistory::read(&self.dir)? } else { GapHistory::default() };
         let mut log = Log {
-            gaps: gaps.with_checkpoint(self.cleaned.filter(|cleaned| *cleaned > start).min(Some(end))).shared(),
+            gaps: self.gaps.with_checkpoint(self.cleaned.filter(|cleaned| *cleaned > start).min(Some(end))).shared(),
             is_writing_gaps: false,
             partition: self.partition,
             dir: self.dir.into(),

@@ -2,8 +2,9 @@
 
 use super::many::{dirs, wanted};
 use super::removal::{batch_len, filled, flip, intact_in};
-use crate::format::checkpoint::LOG_STARTS;
+use crate::format::checkpoint::{CLEANED, LOG_STARTS, LOG_STARTS_COPY};
 use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
+use crate::gaps::GapHistory;
 use crate::recovery::loss::Loss;
 use crate::removal::replace::SEGMENT_FILES;
 use crate::removal::stray::StrayLog;
@@ -97,12 +98,44 @@ fn a_missing_first_segment_is_damage_also_after_a_crash_and_without_the_leader_e
 
 #[test]
 fn a_wrong_checkpoint_of_the_log_start_offset_deletes_nothing() {
-    for (start, is_clean, served) in [(12, true, 3), (99, true, 3), (99, false, 0)] {
+    for (start, is_clean, served) in [(12, true, 3), (99, true, 3), (12, false, 3), (99, false, 3), (99, false, 0)] {
         let dir = tempfile::tempdir().unwrap();
-        let damage = || fs::write(dir.path().join(LOG_STARTS), format!("0\n1\nt 0 {start}\n")).unwrap();
+        let damage = || {
+            fs::write(dir.path().join(LOG_STARTS), format!("0\n1\nt 0 {start}\n")).unwrap();
+            if served == 0 {
+                fs::remove_file(dir.path().join(LOG_STARTS_COPY)).unwrap();
+            }
+        };
         let (mut log, _) = restarted(dir.path(), &wanted(0), is_clean, damage);
         let kept = StrayLog::list(dir.path()).unwrap().iter().flat_map(|stray| intact_in(&stray.files)).count();
         assert_eq!((log.start_offset(), all(&mut log).len(), kept), (Offset::ZERO, served, 3 - served));
+    }
+}
+
+#[test]
+fn a_log_start_offset_holds_after_a_crash_with_its_copy_or_with_the_epochs_that_apache_kafka_writes() {
+    for (file, text) in [(LOG_STARTS_COPY, "0\n1\nt 0 12\n"), ("t-0/leader-epoch-checkpoint", "0\n1\n0 12\n")] {
+        let dir = tempfile::tempdir().unwrap();
+        let (log, loss) = restarted(dir.path(), &wanted(0), false, || {
+            fs::write(dir.path().join(LOG_STARTS), "0\n1\nt 0 12\n").unwrap();
+            fs::write(dir.path().join(file), text).unwrap();
+        });
+        assert_eq!((log.start_offset(), loss), (Offset(12), None));
+    }
+}
+
+#[test]
+fn a_compacted_segment_that_is_gone_with_its_indexes_is_damage_unless_another_program_has_merged_it() {
+    for (listed, cleaned, expected) in [(5, 10, Some(Loss::Segment(Offset(5)))), (5, 11, None), (3, 10, None)] {
+        let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { compact: true, ..LogConfig::default() });
+        let (_, loss) = restarted(dir.path(), &Wanted { config: config.into(), ..wanted(0) }, true, || {
+            let (path, mut gaps) = (dir.path().join("t-0"), GapHistory::default());
+            (gaps.compacted_before, gaps.segments) = (Offset(10), vec![Offset::ZERO, Offset(listed)]);
+            gaps.write(&path).unwrap();
+            fs::write(dir.path().join(CLEANED), format!("0\n1\nt 0 {cleaned}\n")).unwrap();
+            SEGMENT_FILES.iter().for_each(|kind| _ = fs::remove_file(kind.path(&path, Offset(5))));
+        });
+        assert_eq!(loss, expected);
     }
 }
 

@@ -54,8 +54,14 @@ fn a_repair_reports_a_source_that_is_compacted_too_differently() {
         (compaction(50, 0), compaction(0, 0), false, false),
         (compaction(50, 0), compaction(0, 0), true, true),
     ] {
-        let fill =
-            Fill { offsets: Offset(10)..Offset(20), source, has_gap: true, may_add_records: true, has_transactions };
+        let fill = Fill {
+            offsets: Offset(10)..Offset(20),
+            source,
+            has_gap: true,
+            may_add_records: true,
+            has_transactions,
+            is_filtered: false,
+        };
         let mut gaps = GapHistory::default();
         gaps.note_fill(&fill, own, Offset::ZERO);
         assert_eq!(gaps.may_differ, differs, "{own:?} {fill:?}");
@@ -91,6 +97,7 @@ fn the_file_is_read_as_written_or_counts_as_a_difference() {
         let (mut gaps, mut offset) = (GapHistory::default(), || Offset(random.random_range(0..i64::MAX)));
         gaps.note_compaction(offset(), offset());
         gaps.note_lost(offset()..offset());
+        (gaps.held_bytes, gaps.segments) = (offset().0 as u64, vec![offset(); offset().0 as usize % 3]);
         (gaps.source_compacted_before, gaps.may_differ) = (offset(), random.random());
         let read = |bytes: &[u8]| {
             std::fs::write(dir.path().join(GAPS_FILE), bytes).and_then(|()| GapHistory::read(dir.path())).unwrap()

@@ -312,7 +312,7 @@ fn the_files_that_compaction_has_replaced_do_not_explain_a_missing_segment() {
             fs::copy(&file, format!("{}.deleted", file.display())).unwrap();
         }
         fs::remove_file(FileKind::Log.path(&path, Offset::ZERO)).unwrap();
-        assert_eq!(find(&path).unwrap().orphaned_indexes.contains(&Offset::ZERO), is_lost);
+        assert_eq!(find(&path).unwrap().lost_segments.contains(&Offset::ZERO), is_lost);
     }
 }
 

@@ -51,9 +51,15 @@ impl ShardProbe {
         });
     }
 
-    /// The partition and kind of each warning that `/health` would list.
-    pub fn log_warnings(&self) -> Vec<(TopicPartition, &'static str)> {
-        self.0.shared.log_warnings.sample(usize::MAX).into_iter().map(|it| (it.name, it.kind.name())).collect()
+    /// The partition, kind and cause of each warning that `/health` would list.
+    pub fn log_warnings(&self) -> Vec<(TopicPartition, &'static str, String)> {
+        self.0
+            .shared
+            .log_warnings
+            .sample(usize::MAX)
+            .into_iter()
+            .map(|it| (it.name, it.kind.name(), it.cause))
+            .collect()
     }
 
     /// `corelog replica --rebuild`. This sends a message.

@@ -87,9 +87,7 @@ pub(super) async fn while_stopped(drill: &Drill) {
         0 | 1 if !is_alone => {
             let segments = closed_segments(victim);
             let index = pick(&[0, sim::random(segments.len() as u64) as usize]);
-            // Without its indexes a lost segment in the middle looks like compaction.
-            let files = if index > 0 && drill.is_compacted() { 1 } else { pick(&[1, 4, 4]) };
-            remove_segment(drill, victim, &segments[index], &SEGMENT_FILES[..files]);
+            remove_segment(drill, victim, &segments[index], &SEGMENT_FILES[..pick(&[1, 4, 4])]);
         }
         0 if crash.is_none() => raise_leader_epochs(victim),
         // After a crash, damage behind the recovery point ends the log.
@@ -100,17 +98,7 @@ pub(super) async fn while_stopped(drill: &Drill) {
             }
         }
         3 if is_alone => FileDamage::IndexesRemoved.apply(victim, NAME),
-        _ => match FileDamage::choose() {
-            // After a crash this looks like DeleteRecords.
-            FileDamage::LogStartRaised if crash.is_some() => {}
-            // The only copy is then kept as a stray log, and not served.
-            FileDamage::LogStartBeyondEnd if crash.is_some() && is_alone => {
-                FileDamage::LogStartBeyondEnd.apply(victim, NAME);
-                drill.start(victim).await;
-                return pause(3000..4000).await;
-            }
-            damage => damage.apply(victim, NAME),
-        },
+        _ => FileDamage::choose().apply(victim, NAME),
     }
     drill.start(victim).await;
     if crash.is_none() && one_in(2) {

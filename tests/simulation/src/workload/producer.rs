@@ -112,7 +112,15 @@ pub async fn idempotent(mut client: Client, partition: usize, pause_ms_max: u64)
             let is_refused = overtaking.is_err() || !client.cluster.is_durable(TOPIC, partition);
             assert!(is_refused, "{}: a batch of producer {id} overtook another", partition_name(partition));
         }
-        match deliver(&mut client, partition, &batches).await {
+        let before = leader_history(&client.cluster, partition);
+        let mut delivered = deliver(&mut client, partition, &batches).await;
+        if delivered.is_ok() && in_flight > 1 && one_in(4) && client.cluster.is_durable(TOPIC, partition) {
+            // As if the responses had been lost.
+            delivered = deliver(&mut client, partition, &batches).await;
+        }
+        let may_have_loaded_snapshot =
+            client.cluster.features.moves || leader_history(&client.cluster, partition) != before;
+        match delivered {
             Ok(()) => {}
             Err(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId)
                 if partition == TRIMMED_PARTITION || !client.cluster.is_durable(TOPIC, partition) =>
@@ -120,9 +128,7 @@ pub async fn idempotent(mut client: Client, partition: usize, pause_ms_max: u64)
                 (epoch, sequence) = (epoch + 1, 0);
             }
             // As in Kafka, a producer snapshot has only the last batch, so the retry of an earlier one is refused.
-            Err(ErrorCode::OutOfOrderSequenceNumber)
-                if in_flight > 1 && may_have_loaded_snapshot(&client.cluster, partition) =>
-            {
+            Err(ErrorCode::OutOfOrderSequenceNumber) if in_flight > 1 && may_have_loaded_snapshot => {
                 (epoch, sequence) = (epoch + 1, 0);
             }
             Err(error) => panic!("{}: {error} before sequence {sequence} of producer {id}", partition_name(partition)),
@@ -130,11 +136,10 @@ pub async fn idempotent(mut client: Client, partition: usize, pause_ms_max: u64)
     }
 }
 
-/// A start, a truncation and a move between log dirs load the producers' state from a snapshot.
-fn may_have_loaded_snapshot(cluster: &Cluster, partition: usize) -> bool {
-    cluster.features.moves
-        || cluster.has_newer_leader(TOPIC, partition, 0)
-        || cluster.brokers().iter().any(|node| node.interruptions.get() > 1)
+/// Changes with each start or truncation of a leader. These load the producers' state from a snapshot, as a move between log dirs does.
+fn leader_history(cluster: &Cluster, partition: usize) -> impl PartialEq + use<> {
+    let leader_epoch = cluster.metadata().partition(TOPIC, partition).map(|state| state.leader_epoch);
+    (leader_epoch, Vec::from_iter(cluster.brokers().iter().map(|node| node.interruptions.get())))
 }
 
 /// acks=1 without retries. Its batches may be lost: they are the tails that deposed leaders must truncate.

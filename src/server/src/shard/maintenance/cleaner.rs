@@ -36,6 +36,8 @@ const LOOK_AGAIN_MAX: Duration = Duration::from_secs(600);
 /// A round that found no space or descriptors is repeated after this time, or after `RETRY_FACTOR` times its duration.
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(5);
 const RETRY_FACTOR: u32 = 10;
+/// So long after `transaction.max.timeout.ms`, Apache Kafka counts an open transaction as late.
+const LATE_TRANSACTION_MS: i64 = 300_000;
 
 /// One core's part.
 #[derive(Default)]
@@ -209,14 +211,12 @@ async fn survey(shard: Rc<Shard>) -> Survey {
             true
         } else {
             match cleanable_range(&shard.shared, &partition).await {
-                Ok(Some(range @ Cleanable { future_timestamp: Some(time), .. })) => {
-                    let cause =
-                        format!("min.compaction.lag.ms waits for a record with the future timestamp {}", time.utc());
-                    warnings.set(WarningKind::Compaction, id, &partition.name, cause);
-                    survey.add(&partition, &range);
-                    true
+                Ok(None) => false,
+                Ok(Some(range)) => {
+                    let cause = lasting_obstacle(&shard, &partition, &range);
+                    let cause = cause.inspect(|it| _ = warnings.set(WarningKind::Compaction, id, &partition.name, it));
+                    survey.add(&partition, &range) || cause.is_some()
                 }
-                Ok(range) => range.is_some_and(|range| survey.add(&partition, &range)),
                 Err(error) => {
                     if partition.first_segment() == first_segment && shard.replicas.leases.is_free(&id, Job::Compaction)
                     {
@@ -234,6 +234,18 @@ async fn survey(shard: Rc<Shard>) -> Survey {
     }
     resolved.iter().for_each(|id| _ = warnings.clear(WarningKind::Compaction, id));
     survey
+}
+
+/// Why compaction ends where `range` does, if that will not pass by itself.
+fn lasting_obstacle(shard: &Shard, partition: &Partition, range: &Cleanable) -> Option<String> {
+    if let Some(time) = range.future_timestamp {
+        return Some(format!("min.compaction.lag.ms waits for a record with the future timestamp {}", time.utc()));
+    }
+    let timeout_ms = i64::from(shard.shared.config.transactions.max_timeout_ms) + LATE_TRANSACTION_MS;
+    let stable = Some(partition.last_stable_offset()).filter(|it| *it < partition.high_watermark())?;
+    let open_since = partition.with_log(|log| log.closed_at(stable))?;
+    (shard.now().wall.0.saturating_sub(open_since.0) > timeout_ms)
+        .then(|| format!("a transaction is still open at offset {stable}; see `corelog transactions find-hanging`"))
 }
 
 /// What may be cleaned of a log; `None` where it is not compacted or has no closed segments that are dirty.
@@ -356,7 +368,7 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
                 }
             }
             (Ok(RoundStep::Swap(replacement)), Some(partition)) => {
-                if !swap(&partition, *replacement, end, removed_before).await.map_err(CleanError::Write)? {
+                if !swap(&partition, *replacement, end, round.stats()).await.map_err(CleanError::Write)? {
                     return abandon(round).await;
                 }
             }
@@ -381,13 +393,15 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
 }
 
 /// False if the old segments have changed meanwhile.
-async fn swap(
-    partition: &Rc<Partition>,
-    replacement: Replacement,
-    end: Offset,
-    tombstones_removed_before: Offset,
-) -> io::Result<bool> {
-    if let Err(error) = partition.update_gaps(|gaps| gaps.note_compaction(end, tombstones_removed_before)).await {
+async fn swap(partition: &Rc<Partition>, replacement: Replacement, end: Offset, stats: RoundStats) -> io::Result<bool> {
+    let is_merged = |base: &Offset| replacement.old.binary_search_by_key(base, |it| it.base).is_ok_and(|at| at > 0);
+    let update = partition.update_gaps(|gaps| {
+        gaps.note_compaction(end, stats.tombstones_removed_before);
+        gaps.held_bytes = stats.held_bytes;
+        gaps.segments = partition.with_log(|log| log.segment_sizes().map(|(base, _)| base).collect());
+        gaps.segments.retain(|base| *base < gaps.compacted_before && !is_merged(base));
+    });
+    if let Err(error) = update.await {
         return runtime::blocking(move || replacement.discard()).await.and(Err(error));
     }
     let delay = Duration::from_millis(partition.with_log(|log| log.config().file_delete_delay_ms.unsigned_abs()));

@@ -31,7 +31,7 @@ impl HeldTombstones {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn set(&self, id: TopicIdPartition, dir: Arc<Path>, bytes: u64) {
+    pub(in crate::shard) fn set(&self, id: TopicIdPartition, dir: Arc<Path>, bytes: u64) {
         if bytes == 0 { self.forget(&id) } else { drop(self.logs().insert(id, (dir, bytes))) }
     }
 

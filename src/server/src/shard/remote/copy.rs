@@ -92,6 +92,9 @@ impl Manager {
         self.uploading.borrow_mut().insert(segment_id);
         let outcome = self.upload(&upload, metadata, data).await;
         self.uploading.borrow_mut().remove(&segment_id);
+        if outcome != Ok(false) {
+            self.failed_copies.update(|failed| if outcome.is_ok() { 0 } else { failed.saturating_add(1) });
+        }
         if logs.status.counts_of(id.topic_id).copies == 0 {
             warn_of_small_segments(&upload);
         }

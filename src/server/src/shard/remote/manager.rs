@@ -75,8 +75,8 @@ pub(super) struct Manager {
     /// Waiting or running.
     active: RefCell<BTreeSet<Job>>,
     failures: RefCell<BTreeMap<Job, Failure>>,
-    /// In a row, of any partitions.
-    failed_copies: Cell<usize>,
+    /// In a row, of any partitions. A log that cannot be read does not count: it would hold up the others.
+    pub failed_copies: Cell<usize>,
 }
 
 /// Does nothing on a node without tiered storage.
@@ -244,9 +244,6 @@ impl Manager {
                 queue.waiting.borrow_mut().push_back(job);
             } else {
                 self.active.borrow_mut().remove(&job);
-            }
-            if work == Work::Copy && outcome != Ok(false) {
-                self.failed_copies.update(|failed| if outcome.is_ok() { 0 } else { failed.saturating_add(1) });
             }
             self.note_outcome(job, outcome.err());
         }

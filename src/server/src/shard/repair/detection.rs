@@ -35,6 +35,7 @@ pub(in crate::shard) fn note_opened(shard: &Shard, partition: &Partition) {
         }
         return;
     }
+    partition.with_log(|log| shard.shared.held_tombstones.set(id, log.shared_dir(), log.gaps().held_bytes));
     partition.with_log(|log| log.sync_topic_id_before_first_write());
     partition.report_damage_to(&shard.replication.suspect_logs);
     match loss {

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::{ReplicaFault, ReplicaStanding};
 use corelog_log::gaps::{Compaction, Fill};
+use corelog_log::recovery::deleted_keys::DeletedKeys;
 use corelog_log::recovery::loss::mark_damaged;
 use corelog_log::recovery::repair::{Filling, Hole, SegmentRepair};
 use corelog_log::removal::deleted::remove_after;
@@ -55,6 +56,7 @@ struct Repairer {
 /// Batches for a hole, and how far the replica that sent them is compacted.
 #[derive(Default)]
 struct Source {
+    broker: Option<BrokerId>,
     filling: Option<Filling>,
     records: Bytes,
     compaction: Compaction,
@@ -281,21 +283,40 @@ impl Repairer {
         // Asking comes first: most rounds that wait for a replica end here.
         let mut next = self.fetch(segment, &wanted, may_be_compacted).await?;
         self.copy_until(segment, Some(hole)).await?;
+        let (mut deleted_keys, mut read_from) = (None, None);
         while !wanted.is_empty() {
-            let (Source { filling, records, compaction }, is_gap_lost) = next;
+            let (Source { broker, filling, records, compaction }, is_gap_lost) = next;
             let Filling { offsets, len, lacks_records, has_transactions } = filling.unwrap_or(Filling {
                 offsets: wanted.end..wanted.end,
                 len: 0,
                 lacks_records: false,
                 has_transactions: false,
             });
-            bytes += len;
-            let (has_gap, may_add_records) =
-                (lacks_records || offsets.start > wanted.start, len > 0 && bytes as u64 > hole.damaged_bytes());
-            let fill =
-                Fill { offsets: hole.offsets.clone(), source: compaction, has_gap, may_add_records, has_transactions };
+            let mut fill = Fill {
+                offsets: hole.offsets.clone(),
+                source: compaction,
+                has_gap: lacks_records || offsets.start > wanted.start,
+                may_add_records: len > 0 && (bytes + len) as u64 > hole.damaged_bytes(),
+                has_transactions,
+                is_filtered: false,
+            };
+            // The first batches of a long hole fit into its bytes, whatever they hold.
+            let is_same_size = offsets == hole.offsets && len as u64 == hole.damaged_bytes();
+            let needs_filter = len > 0 && !is_same_size && fill.may_revive_keys(self.compaction);
+            if let Some(source) = broker.filter(|_| needs_filter && read_from != broker) {
+                (deleted_keys, read_from) = (self.read_tombstones(segment, source, &fill).await?, broker);
+                // Meanwhile the source may have removed a value of these batches, and its tombstone.
+                next = self.fetch(segment, &wanted, may_be_compacted).await?;
+                continue;
+            }
+            let keys = deleted_keys.clone().filter(|_| needs_filter && read_from == broker);
+            let append = move |segment: &mut SegmentRepair| {
+                let filtered = keys.and_then(|keys| keys.filter(&records[..len]));
+                segment.append(filtered.as_deref().unwrap_or(&records[..len])).map(|()| filtered.is_some())
+            };
+            fill.is_filtered = self.on(segment, append).await?;
             self.record(&fill, is_gap_lost).await?;
-            self.on(segment, move |segment| segment.append(&records[..len])).await?;
+            bytes += len;
             lost += if is_gap_lost { offsets.start.since(wanted.start) } else { 0 };
             if len == 0 {
                 self.mark_log_end(segment, wanted.clone()).await?;
@@ -307,6 +328,35 @@ impl Repairer {
             locked(segment).leave_unfilled(hole.clone());
         }
         Ok((bytes, lost))
+    }
+
+    /// The tombstones that `source` has after the hole, and this log has removed. `None` if some may be missing.
+    async fn read_tombstones(
+        &self,
+        segment: &Segment,
+        source: BrokerId,
+        fill: &Fill,
+    ) -> Result<Option<Arc<DeletedKeys>>, Obstacle> {
+        let mut keys = DeletedKeys::before(self.compaction.tombstones_removed_before);
+        let mut rest = fill.offsets.end..Offset(i64::MAX);
+        while keys.needs(rest.start) {
+            let records = match self.unless_ended(repair_fetch::ask(&self.shard, source, self.id, &rest)).await? {
+                // A log that may differ reports no finished compaction.
+                Answer::Records { records, is_healthy: true, compaction }
+                    if compaction.is_none_or(|it| it.tombstones_removed_before <= it.finished_before) =>
+                {
+                    records
+                }
+                Answer::Unknown => return Err(Obstacle::Temporary),
+                Answer::Records { .. } | Answer::Refused => return Ok(None),
+            };
+            let Some(Filling { len, offsets, .. }) = locked(segment).filling(&records, &rest, rest.end) else {
+                return Ok(None);
+            };
+            let Some(more) = runtime::blocking(move || keys.add(&records[..len])).await else { return Ok(None) };
+            (keys, rest.start) = (more, offsets.end);
+        }
+        Ok(Some(Arc::new(keys)))
     }
 
     /// Records what `fill` means for the log, before it becomes a part of it.
@@ -406,7 +456,7 @@ impl Repairer {
             };
             let is_leader = leader.is_some() && leader == broker;
             let (offer, source) = offer_of(answer, &locked(segment), wanted, (is_leader, may_be_compacted));
-            if let Some(source) = search.add(offer, is_leader, source)? {
+            if let Some(source) = search.add(offer, is_leader, Source { broker, ..source })? {
                 return Ok((source, false));
             }
         }
@@ -441,5 +491,5 @@ fn offer_of(
         Some(from) => Offer::Batches { from, compacted_before: compaction.started_before },
         None => Offer::Nothing,
     };
-    (offer, Source { filling, records, compaction })
+    (offer, Source { broker: None, filling, records, compaction })
 }

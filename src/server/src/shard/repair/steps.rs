@@ -99,23 +99,29 @@ async fn close(shard: &Rc<Shard>, partition: Rc<Partition>) {
     }
 }
 
-/// Otherwise a closed log is opened again, and its holes are filled.
+/// Whether the log may be set aside now. Tells the operator if it takes an order.
 async fn may_rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) -> bool {
     const NO_ROOM: &str = "the disk has no room to rebuild the replica beside its old log; free some, or run \
                            `corelog replica --rebuild` with --discard";
+    const NEEDS_ORDER: &str = "the replica is offline, and a compacted one is not replaced unasked; run \
+                               `corelog replica --rebuild`";
+    let refuse = |cause: &str| {
+        if shard.shared.log_warnings.set(WarningKind::Repair, id, name, cause) {
+            tracing::error!(topic = %name.topic, partition = %name, "{cause}");
+        }
+        false
+    };
     let (faults, dirs, rebuilt) = (&shard.shared.replica_faults, shard.shared.log_dirs.clone(), name.clone());
     let is_compacted = || shard.log_config(&shard.topic_config(&shard.image(), &name.topic)).compact;
     match faults.order(&id) {
         Some(ReplicaOrder::DiscardAndRebuild) => return true,
         _ if dirs.of_partition(name).is_some_and(|dir| dir.health().is_full()) => return false,
         None if faults.get(&id) == Some(ReplicaFault::Closed) && is_compacted() => return false,
+        None if is_compacted() => return refuse(NEEDS_ORDER),
         _ => {}
     }
     let has_room = runtime::blocking(move || dirs.has_room_to_rebuild(&rebuilt)).await;
-    if matches!(has_room, Ok(false)) && shard.shared.log_warnings.set(WarningKind::Repair, id, name, NO_ROOM) {
-        tracing::error!(topic = %name.topic, partition = %name, "{NO_ROOM}");
-    }
-    has_room.unwrap_or(false)
+    has_room.is_ok_and(|has_room| has_room || refuse(NO_ROOM))
 }
 
 async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition) -> bool {

@@ -7,7 +7,7 @@ use crate::shard::failure::disk_failed;
 use crate::shard::maintenance::tombstones::report_difference;
 use crate::shard::replicas::{Job, Lease};
 use corelog_base::{LeaderEpoch, Offset, ProducerId};
-use corelog_log::gaps::{Fetch, GapHistory};
+use corelog_log::gaps::{Compaction, Fetch, GapHistory};
 use corelog_record::control::EndTxnMarker;
 use corelog_record::{BatchBuilder, batches};
 use corelog_ring::{errno, runtime};
@@ -73,9 +73,15 @@ async fn transactions_without_records(
     let mut open: BTreeMap<_, _> = partition
         .with_log(|log| log.producers().iter().filter_map(|(id, it)| Some((id, it.txn_first_offset?))).collect());
     let ((leader, _), mut next) = (partition.follows()?, partition.start_offset());
+    // A leader that has met damage on the way reports no compaction.
+    let is_explained = |compaction: Option<Compaction>| compaction.is_none_or(|it| it.started_before >= end);
     while let Some(from) = open.values().min().map(|first| next.max(*first)).filter(|from| *from < end) {
         let records = match ask(shard, leader, partition.id, &(from..end)).await {
-            Answer::Records { records, is_healthy: true, .. } if !records.is_empty() => records,
+            Answer::Records { records, is_healthy: true, compaction }
+                if !records.is_empty() && is_explained(compaction) =>
+            {
+                records
+            }
             Answer::Unknown => return None,
             // There is no evidence, so the transactions stay open, as in Apache Kafka.
             Answer::Records { .. } | Answer::Refused => return Some(BTreeMap::new()),

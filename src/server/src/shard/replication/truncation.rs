@@ -68,10 +68,14 @@ async fn truncate(
     truncation: Truncation,
     disposal: Disposal,
 ) -> io::Result<()> {
-    if let (Truncation::To(offset), Disposal::Keep(Cause::Truncation)) = (&truncation, disposal) {
+    if let Truncation::To(offset) = truncation {
         // Compaction may have removed earlier values in favour of the records that go now.
-        let has_earlier = *offset > partition.start_offset();
-        partition.update_gaps(|gaps| gaps.may_differ |= has_earlier && *offset < gaps.compacted_before).await?;
+        let may_lack_values = disposal == Disposal::Keep(Cause::Truncation) && offset > partition.start_offset();
+        let update = partition.update_gaps(|gaps| {
+            gaps.may_differ |= may_lack_values && offset < gaps.compacted_before;
+            gaps.segments.retain(|base| *base < offset);
+        });
+        update.await?;
     }
     let truncated = partition.truncate(truncation, disposal).await;
     report_difference(shard, partition);
