@@ -44,6 +44,9 @@ pub struct GapHistory {
     pub held_bytes: u64,
     /// The base offsets of the segments before `compacted_before`, as the last compaction left them.
     pub segments: Vec<Offset>,
+    /// Only the cleaner's checkpoint says that the log is compacted beyond this, so the next round maps the keys from here.
+    /// It is not stored.
+    pub unconfirmed_from: Option<Offset>,
     /// Offsets that a repair found on no replica.
     lost: Vec<Range<Offset>>,
 }
@@ -89,6 +92,7 @@ static NO_GAPS: GapHistory = GapHistory {
     may_differ: false,
     held_bytes: 0,
     segments: Vec::new(),
+    unconfirmed_from: None,
     lost: Vec::new(),
 };
 
@@ -160,6 +164,11 @@ impl GapHistory {
         self.lost.iter().any(|lost| lost.start <= offsets.start && offsets.end <= lost.end)
     }
 
+    /// Whether compaction or a finished repair accounts for these missing offsets.
+    pub fn explains(&self, gap: Range<Offset>) -> bool {
+        gap.end <= self.compacted_before || self.is_lost(&gap)
+    }
+
     /// A malformed file may have had `may_differ` set. Blocking.
     pub fn read(dir: &Path) -> io::Result<Self> {
         let path = dir.join(GAPS_FILE);
@@ -175,6 +184,7 @@ impl GapHistory {
     /// If the cleaner's checkpoint is ahead, Apache Kafka or an older release has compacted the log, and any tombstone may be gone.
     pub fn with_checkpoint(mut self, cleaned: Option<Offset>) -> Self {
         if let Some(cleaned) = cleaned.filter(|cleaned| *cleaned > self.compacted_before) {
+            self.unconfirmed_from = Some(self.compacted_before).filter(|before| *before > Offset::ZERO);
             self.note_compaction(cleaned, cleaned);
             (self.held_bytes, self.segments) = (0, Vec::new());
         }
@@ -196,6 +206,7 @@ impl GapHistory {
             held_bytes,
             segments,
             lost,
+            unconfirmed_from: _,
         } = self;
         let offsets =
             format!("{compacted_before} {tombstones_removed_before} {copied_before} {source_compacted_before}");
@@ -221,6 +232,7 @@ impl GapHistory {
             may_differ: may_differ != 0,
             held_bytes: held.try_into().ok()?,
             segments: segments.iter().copied().map(Offset).collect(),
+            unconfirmed_from: None,
             lost: lost.chunks_exact(2).map(|pair| Offset(pair[0])..Offset(pair[1])).collect(),
         })
     }

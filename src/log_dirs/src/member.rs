@@ -18,15 +18,17 @@ use std::io;
 
 pub use super::tiered::{TIERED_CAUSE, is_tiered};
 
-/// The broker epoch of the last shutdown if it was clean and nothing has gone missing since; else -1, by which the controller
+/// The broker epoch of the last shutdown if it was clean and no disk has gone missing since; else -1, by which the controller
 /// stops trusting this broker's replicas (KIP-966). `image` is the local copy of the metadata.
 pub fn previous_broker_epoch(node: BrokerId, image: Option<&MetadataImage>, dirs: &LogDirs) -> i64 {
     let epoch = dirs.dirs().first().and_then(LogDir::clean_broker_epoch);
     let agreed = dirs.are_all_online() && dirs.dirs().iter().all(|dir| dir.clean_broker_epoch() == epoch);
     let online = dirs.online_ids();
+    // A single missing log then goes offline as incomplete, and the others stay eligible.
+    let can_report_replica = image.is_some_and(|image| image.metadata_version() >= METADATA_VERSION_DIRECTORIES);
     let is_lost = |(_, name, directory): (TopicIdPartition, TopicPartition, Uuid)| {
         let disk_is_gone = !directory.is_reserved() && !online.contains(&directory);
-        dirs.of_partition(&name).is_none() && (disk_is_gone || had_records(dirs, &name))
+        dirs.of_partition(&name).is_none() && (disk_is_gone || (!can_report_replica && had_records(dirs, &name)))
     };
     epoch.filter(|_| agreed && !image.is_some_and(|image| replicas_of(image, node).any(is_lost))).unwrap_or(-1)
 }
@@ -173,9 +175,11 @@ mod tests {
     use corelog_protocol::messages::{ConfigRecord, FeatureLevelRecord, PartitionRecord, TopicRecord};
 
     #[test]
-    fn a_shutdown_is_not_clean_if_a_log_is_gone_that_had_records_above_its_high_watermark() {
+    fn without_directory_ids_a_shutdown_is_not_clean_if_a_log_is_gone_that_had_records() {
         let (topic_id, partition) = (Uuid([7; 16]), TopicPartition::new("t", 0));
         let records = [
+            FeatureLevelRecord { name: "metadata.version".into(), feature_level: METADATA_VERSION_DIRECTORIES - 1 }
+                .into(),
             TopicRecord { name: "t".into(), topic_id }.into(),
             PartitionRecord { topic_id, partition_id: 0, replicas: vec![1], ..Default::default() }.into(),
         ];

@@ -223,6 +223,19 @@ def test_damage_in_a_compacted_range_is_filled_and_brings_no_deleted_key_back(cl
     assert table(cluster, "damaged", 3) == {"churn": "x", "first": "x", "second": "x"}
 
 
+def test_a_lost_segment_is_repaired_before_compaction_can_hide_it(cluster):
+    cluster.create_topic("dirty", [[1, 2, 3]], **EAGER, segment_bytes=1 << 20, min_compaction_lag_ms=3_600_000)
+    for key in ("first", "second", "third"):
+        write(cluster, "dirty", **{key: "v" * 600_000})
+    cluster[3].stop()
+    for file in cluster[3].partition_dir("dirty").glob(f"{1:020}.*"):
+        file.unlink()
+    cluster.start()
+    configure(cluster, TOPIC, "dirty", min_compaction_lag_ms=0)
+    compact_until_expired(cluster, "dirty", [3])
+    assert set(table(cluster, "dirty", 3)) == {"first", "second", "third", "churn"}
+
+
 def test_a_repair_from_a_replica_that_never_compacted_brings_no_deleted_key_back(make_cluster):
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], **PROPERTIES)
     cluster[2].properties["log.cleaner.enable"] = "false"

@@ -11,6 +11,7 @@ import pytest
 from kafka.record.memory_records import MemoryRecords
 
 from harness.cluster import CORELOG, JAVA, wait_for
+from harness.coordinators import OFFSETS, ask_leader
 from harness.logs import replica
 from harness.loopfs import FaultyFs, LoopFs
 from harness.observe import get, metric
@@ -331,6 +332,76 @@ def test_the_wait_of_readers_also_ends_for_a_segment_that_vanished_under_the_lea
     segments[1].unlink()
     assert read(cluster, "t") == RECORDS[:2] + RECORDS[4:]
     wait_for_repair(cluster.start(), "t")
+
+
+def test_a_coordinator_that_skipped_a_hole_loads_again_after_the_repair(make_cluster):
+    properties = {"offsets_topic_num_partitions": 1, "offsets_topic_replication_factor": 2, "log_cleaner_enable": "false"}
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_repair_reader_wait_ms=0, **properties).start()
+    cluster.create_topic("t", [[1, 2]])
+    cluster.ask(10, 3, Key="any", KeyType=0)
+    cluster.wait_for_isr(OFFSETS)
+    resource = {"ResourceType": 2, "ResourceName": OFFSETS, "Configs": [{"Name": "segment.ms", "Value": "1"}]}
+    assert cluster.ask(44, 1, Resources=[resource])["Responses"][0]["ErrorCode"] == 0
+
+    def commit(group):
+        topics = [{"Name": "t", "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 50}]}]
+        ask_leader(cluster, OFFSETS, 8, 8, GroupId=group, GenerationIdOrMemberEpoch=-1, Topics=topics)
+        return sorted(cluster[1].partition_dir(OFFSETS).glob("*.log"))
+
+    def committed():
+        response = ask_leader(cluster, OFFSETS, 9, 7, GroupId="first", Topics=[{"Name": "t", "PartitionIndexes": [0]}])
+        return response["Topics"][0]["Partitions"][0]["CommittedOffset"]
+
+    [first] = commit("first")
+    wait_for(lambda: len(commit("later")) > 1, "a second segment", 30)
+    cluster[2].stop()
+    cluster[1].stop()
+    remove(first)
+    cluster[1].start()
+    assert committed() == -1
+    cluster.start()
+    wait_for(lambda: committed() == 50, "the offset is back", 60)
+
+
+def test_a_gap_that_no_replica_can_fill_hides_no_later_one(cluster):
+    segments = with_segments(cluster, "two-gaps", replicas=[1, 2])
+    for value in RECORDS:
+        write(cluster, "two-gaps", value)
+    for damaged, lost in (((2, 1), segments[1].name), ((1,), segments[3].name)):
+        for id in damaged:
+            cluster[id].stop()
+            remove(cluster[id].partition_dir("two-gaps") / lost)
+        cluster.start().move_leader("two-gaps", 1)
+        assert read(cluster, "two-gaps") == RECORDS[:2] + RECORDS[4:] + RECORDS
+        wait_for(lambda: not any(health(cluster[id])["unhealthy_replicas"] for id in (1, 2)), "the repairs end", 60)
+        cluster.wait_for_isr("two-gaps")
+
+
+def test_a_lost_partition_directory_does_not_cost_the_last_broker_its_other_partitions(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG]).start()
+    lost, _ = (with_segments(cluster, topic, replicas=[1, 2]) for topic in ("lost", "intact"))
+    cluster[2].stop()
+    cluster[1].stop()
+    shutil.rmtree(lost[0].parent)
+    cluster[1].start()
+    cluster.wait_for_leader("intact", 1)
+    wait_for_repair(cluster.start(), "lost")
+    assert read(cluster, "lost") == RECORDS
+
+
+@pytest.mark.loop_mount
+def test_a_repair_that_has_no_room_does_not_stop_the_writes(disk, make_cluster):
+    cluster = start_with_disk(make_cluster(CORELOG, CORELOG, controllers=[CORELOG]), disk)
+    cluster.create_topic("t", [[1, 2]], segment_bytes=14 << 20, min_insync_replicas=2)
+    for _ in range(37):
+        write(cluster, "t", RECORDS[0])
+    cluster[1].stop()
+    segment = min(cluster[1].partition_dir("t").glob("*.log"))
+    overwrite(segment, segment.stat().st_size - 100, b"flipped")
+    remove(segment, "index")
+    cluster.start()
+    wait_for(lambda: "more free bytes" in str(health(cluster[1])), lambda: f"the warning: {health(cluster[1])}", 60)
+    write(cluster, "t", b"later")
 
 
 def test_a_missing_segment_that_compaction_has_not_reached_is_repaired(cluster):

@@ -96,6 +96,9 @@ impl Filter<'_> {
         let control = header.is_control();
         let mut outcome = Outcome { records: u64::from(header.count().unsigned_abs()), ..Outcome::default() };
         let may_go = if control {
+            if Marker::of(batch) == Marker::Commit {
+                transactions.check_marker(header, Marker::Commit)?;
+            }
             let (may_go, aborted) = transactions.on_control(header, Marker::of(batch));
             outcome.aborted = aborted;
             may_go

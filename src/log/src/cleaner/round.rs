@@ -359,11 +359,9 @@ fn map_batch(
     let header = batch.header();
     let void = if header.is_control() {
         let marker = Marker::of(batch);
-        if transactions.is_unindexed_abort(header, marker) {
-            return Err(format!(
-                "the transaction index lacks the abort at offset {}; to rebuild it, stop the broker and delete this segment's .index",
-                header.base_offset()
-            ));
+        // The index is read only from there on.
+        if header.base_offset() >= from {
+            transactions.check_marker(header, marker)?;
         }
         transactions.on_control(header, marker);
         true

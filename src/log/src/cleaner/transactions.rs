@@ -92,11 +92,22 @@ impl Transactions {
         }
     }
 
-    /// Whether `marker` aborts records that the index does not name. They would supersede committed ones.
-    pub fn is_unindexed_abort(&mut self, header: &BatchHeader, marker: Marker) -> bool {
+    /// Fails if the index, which no checksum covers, contradicts a marker. Compaction would then remove committed records, or let
+    /// aborted ones supersede them.
+    pub fn check_marker(&mut self, header: &BatchHeader, marker: Marker) -> Result<(), String> {
         self.begin_up_to(header.last_offset().0);
-        let producer = header.producer_id().0;
-        marker == Marker::Abort && self.committed.get(&producer) == Some(&true) && !self.aborted.contains_key(&producer)
+        let (producer, offset) = (header.producer_id().0, header.base_offset());
+        let indexed_abort = self.aborted.get(&producer).map(|it| it.txn.last).filter(|last| *last >= offset);
+        let fault = match (marker, indexed_abort) {
+            (Marker::Abort, None) if self.committed.get(&producer) == Some(&true) => "lacks the abort",
+            (Marker::Commit, Some(_)) => "contradicts the commit",
+            _ => return Ok(()),
+        };
+        Err(format!(
+            "the transaction index {fault} at offset {offset}; to rebuild it, stop the broker and delete the .index of the \
+             segment with offset {}",
+            indexed_abort.unwrap_or(offset)
+        ))
     }
 
     fn begin_up_to(&mut self, offset: i64) {
@@ -162,6 +173,21 @@ mod tests {
         assert_eq!(t.on_control(&header(11, 1, true), Marker::Commit), (false, None));
         assert!(t.on_data(&header(12, 1, true)));
         assert_eq!(t.on_control(&header(13, 1, true), Marker::Abort), (false, Some(aborted(1, 12, 13))));
+    }
+
+    #[test]
+    fn a_marker_that_contradicts_the_index_is_an_error() {
+        for (index, marker, is_error) in [
+            (Some(aborted(1, 5, 6)), Marker::Abort, false),
+            (None, Marker::Abort, true),
+            (Some(aborted(1, 7, 9)), Marker::Commit, false),
+            (Some(aborted(1, 5, 9)), Marker::Commit, true),
+        ] {
+            let mut t = Transactions::default();
+            t.add(index);
+            t.on_data(&header(5, 1, true));
+            assert_eq!(t.check_marker(&header(6, 1, true), marker).is_err(), is_error, "{index:?} {marker:?}");
+        }
     }
 
     #[test]

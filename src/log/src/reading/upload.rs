@@ -7,9 +7,11 @@ use crate::format::index::{Entry, OffsetEntry, TimeEntry};
 use crate::format::scan::Scanner;
 use crate::format::snapshot;
 use crate::format::txn_index;
+use crate::producers::Producers;
 use crate::reading::segment_time::SegmentTime;
 use crate::recovery::mend::build_indexes;
 use crate::recovery::rebuild::replay_producers;
+use crate::recovery::txn_rebuild::aborted_in;
 use crate::segment::{Segment, Tail, TxnIndexState};
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::file::{File, OpenMode};
@@ -124,8 +126,26 @@ impl UploadSource {
                 build_indexes(&self.dir, self.base, self.size, self.index_interval_bytes)?.time_index.tail().into();
         }
         let txn_index = if self.has_txn_index { fs::read(&path(FileKind::TxnIndex))? } else { Vec::new() };
-        if txn_index::decode(&txn_index, self.base).is_none() {
+        let Some(mut aborted) = txn_index::decode(&txn_index, self.base) else {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "its transaction index is malformed"));
+        };
+        let replay =
+            || self.with_earlier(|segments, snapshots| replay_producers(&self.dir, segments, snapshots, self.next));
+        let producer_snapshot =
+            snapshot::read(&self.dir, self.next).map_or_else(|| replay().map(|it| snapshot::encode(&it)), Ok)?;
+        let has_markers = |producers: Producers| producers.iter().any(|(_, it)| it.coordinator_epoch >= 0);
+        // No checksum covers the index, and the other replicas delete theirs after the upload.
+        if self.has_txn_index || snapshot::decode(&producer_snapshot).is_some_and(has_markers) {
+            let scanner = Scanner::new(log.clone(), 0, self.size.into(), false);
+            aborted.extend(self.with_earlier(|segments, snapshots| {
+                aborted_in(scanner, &self.dir, &segments[..segments.len() - 1], snapshots, self.base)
+            })?);
+            // The batches decide, if it is known which transactions were open at their start.
+            if self.base == Offset::ZERO || snapshot::read(&self.dir, self.base).is_some() {
+                aborted.reverse();
+            }
+            aborted.sort_by_key(|txn| txn.last);
+            aborted.dedup_by_key(|txn| txn.last);
         }
         let offset_index = index(FileKind::OffsetIndex, self.index_entries.0 as usize * OffsetEntry::SIZE)?;
         let last_indexed = offset_index.chunks_exact(OffsetEntry::SIZE).last();
@@ -134,14 +154,17 @@ impl UploadSource {
                 end if end == self.next => end,
                 _ => self.records_end(&log, 0)?,
             };
+        if records_end > self.next {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "its last batch has offsets of the next segment"));
+        }
         Ok(UploadFiles {
             log,
             records_end,
             max_timestamp,
             offset_index,
             time_index,
-            txn_index: Some(txn_index).filter(|bytes| !bytes.is_empty()),
-            producer_snapshot: snapshot::read(&self.dir, self.next).map_or_else(|| self.replay_producers(), Ok)?,
+            txn_index: Some(txn_index::encode(&aborted)).filter(|bytes| !bytes.is_empty()),
+            producer_snapshot,
         })
     }
 
@@ -150,12 +173,12 @@ impl UploadSource {
         Ok(last.map_or(self.base, |last| Offset(last.0.saturating_add(1))))
     }
 
-    /// For a snapshot that is missing or malformed.
-    fn replay_producers(&self) -> io::Result<Vec<u8>> {
+    /// Calls `read` with the segments up to this one, and their producer snapshots.
+    fn with_earlier<T>(&self, read: impl FnOnce(&[Segment], &[Offset]) -> T) -> T {
         let segment = |&(base, written): &(Offset, Tail)| Segment { written, ..Segment::new(base, written.created) };
         let segments: Vec<_> = self.segments.iter().map(segment).collect();
         let has_snapshot = |base: &Offset| fs::exists(&FileKind::Snapshot.path(&self.dir, *base));
         let snapshots: Vec<_> = segments.iter().map(|segment| segment.base).filter(has_snapshot).collect();
-        Ok(snapshot::encode(&replay_producers(&self.dir, &segments, &snapshots, self.next)?))
+        read(&segments, &snapshots)
     }
 }

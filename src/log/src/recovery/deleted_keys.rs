@@ -32,7 +32,7 @@ impl DeletedKeys {
     }
 
     /// Takes the source's next batches. `None` if one cannot be read, or the keys take too much memory.
-    pub fn add(mut self, mut batches: &[u8]) -> Option<Self> {
+    pub fn read(mut self, mut batches: &[u8]) -> Option<Self> {
         let mut scratch = Vec::new();
         while !batches.is_empty() {
             let batch = BatchView::parse(batches).ok()?;
@@ -114,9 +114,9 @@ mod tests {
             records(builder(14, true), &["committed"], None),
             records(builder(15, false), &["late"], None),
         ];
-        let keys = DeletedKeys::before(Offset(15)).add(&later.concat()).unwrap();
+        let keys = DeletedKeys::before(Offset(15)).read(&later.concat()).unwrap();
         assert!(keys.needs(Offset(16)));
-        let keys = keys.add(&marker(16, true)).unwrap();
+        let keys = keys.read(&marker(16, true)).unwrap();
         assert!(!keys.needs(Offset(17)));
         let hole = [
             records(builder(0, false), &["updated", "committed", "aborted", "late"], Some(b"v")),
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn the_memory_for_keys_is_bounded() {
         let tombstone = records(builder(0, false), &[&"k".repeat((1 << 20) - BYTES_PER_KEY)], None);
-        let full = (0..64).try_fold(DeletedKeys::before(Offset(1)), |keys, _| keys.add(&tombstone));
-        assert!(full.unwrap().add(&tombstone).is_none());
+        let full = (0..64).try_fold(DeletedKeys::before(Offset(1)), |keys, _| keys.read(&tombstone));
+        assert!(full.unwrap().read(&tombstone).is_none());
     }
 }

@@ -85,8 +85,10 @@ impl Expected {
         };
         let lacks_start =
             first > known.log_start && knows_start() && (known.log_start > Offset::ZERO || began_earlier());
+        // A clean shutdown names the end in two checkpoints and a producer snapshot, so two of them outweigh the third.
+        let agreed = found.snapshots.last().copied().filter(|it| *it == known.high_watermark.min(known.recovery_point));
         Self {
-            end: if was_clean { known.end_reached() } else { Offset::ZERO },
+            end: if was_clean { agreed.unwrap_or(known.end_reached()) } else { Offset::ZERO },
             missing_segment: lacks_start.then_some(known.log_start).or(orphan),
             is_marked: found.has_damage_marker,
         }

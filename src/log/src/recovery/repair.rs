@@ -169,10 +169,9 @@ impl SegmentRepair {
         Ok((bytes, is_short || batches.last_damage().is_some()))
     }
 
-    /// Fails as a full disk does, unless the new segment leaves room for the other logs.
-    pub fn check_room(&mut self) -> io::Result<()> {
-        let fits = u64::from(self.segment.written.size) <= fs::free_and_total_bytes(&self.dir)?.0 / 4 * 3;
-        if fits { Ok(()) } else { Err(corelog_ring::errno::disk_full()) }
+    /// The free bytes that the disk lacks for the new segment, which has to leave room for the other logs.
+    pub fn missing_room(&mut self) -> io::Result<u64> {
+        Ok((u64::from(self.segment.written.size) / 3 * 4).saturating_sub(fs::free_and_total_bytes(&self.dir)?.0))
     }
 
     /// One step of the search for holes. True at its end.

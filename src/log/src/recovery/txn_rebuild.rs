@@ -71,7 +71,7 @@ pub(super) fn read_or_empty(dir: &Path, base: Offset) -> io::Result<Vec<AbortedT
 }
 
 /// The transactions that are aborted in the segment `base`, which `scanner` reads. It follows the segments `before`.
-pub(super) fn aborted_in(
+pub(crate) fn aborted_in(
     mut scanner: Scanner,
     dir: &Path,
     before: &[Segment],

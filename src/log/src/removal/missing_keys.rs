@@ -1,7 +1,7 @@
 //! Compares a stray log of a compacted topic by key: compaction rewrites batches, and removes superseded records. Pure.
 
 use crate::cleaner::{Marker, records_of};
-use corelog_base::{Offset, TimestampMs};
+use corelog_base::{LeaderEpoch, Offset, TimestampMs};
 use corelog_record::BatchView;
 use std::collections::HashMap;
 
@@ -13,6 +13,7 @@ const BYTES_PER_KEY: usize = 96;
 struct Version {
     offset: Offset,
     timestamp: TimestampMs,
+    leader_epoch: LeaderEpoch,
     is_tombstone: bool,
 }
 
@@ -85,8 +86,12 @@ impl MissingKeys {
             let record = record.ok()?;
             if is_stray || record.key.is_some_and(|key| self.keys.contains_key(key)) {
                 let offset = header.base_offset().plus(record.offset_delta.into());
-                let version =
-                    Version { offset, timestamp: header.max_timestamp(), is_tombstone: record.value.is_none() };
+                let version = Version {
+                    offset,
+                    timestamp: header.max_timestamp(),
+                    leader_epoch: header.leader_epoch(),
+                    is_tombstone: record.value.is_none(),
+                };
                 records.push((record.key?.into(), version));
             }
         }
@@ -109,7 +114,9 @@ impl MissingKeys {
         // The partition may have used the stray log's offsets again, so a newer record can have a lower one.
         let first = self.first.unwrap_or_default();
         let may_be_outdated = match current {
-            Some(current) => current.offset >= first && current.timestamp >= stray.timestamp,
+            // Producers choose the timestamps.
+            Some(current) if current.leader_epoch > stray.leader_epoch => true,
+            Some(current) => current.offset >= first && (current.is_tombstone || current.timestamp >= stray.timestamp),
             None => tombstones_removed_before > first,
         };
         stray.offset == offset && is_missing(stray, *current) && !may_be_outdated

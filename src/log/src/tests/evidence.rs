@@ -2,7 +2,7 @@
 
 use super::many::{dirs, wanted};
 use super::removal::{batch_len, filled, flip, intact_in};
-use crate::format::checkpoint::{CLEANED, LOG_STARTS, LOG_STARTS_COPY};
+use crate::format::checkpoint::{CLEANED, HIGH_WATERMARKS, LOG_STARTS, LOG_STARTS_COPY, RECOVERY_POINTS};
 use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use crate::gaps::GapHistory;
 use crate::recovery::loss::Loss;
@@ -136,6 +136,16 @@ fn a_compacted_segment_that_is_gone_with_its_indexes_is_damage_unless_another_pr
             SEGMENT_FILES.iter().for_each(|kind| _ = fs::remove_file(kind.path(&path, Offset(5))));
         });
         assert_eq!(loss, expected);
+    }
+}
+
+#[test]
+fn one_wrong_checkpoint_does_not_make_an_intact_log_incomplete() {
+    for file in [HIGH_WATERMARKS, RECOVERY_POINTS] {
+        let dir = tempfile::tempdir().unwrap();
+        let damage = || fs::write(dir.path().join(file), "0\n1\nt 0 900\n").unwrap();
+        let (log, loss) = restarted(dir.path(), &wanted(0), true, damage);
+        assert_eq!((log.end_offset(), loss), (Offset(15), None));
     }
 }
 

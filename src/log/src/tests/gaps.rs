@@ -76,6 +76,7 @@ fn another_programs_compaction_may_have_removed_any_tombstone() {
         [50, 51].map(|cleaned| gaps.clone().with_checkpoint(Some(Offset(cleaned))).tombstones_removed_before.0),
         [7, 51]
     );
+    assert_eq!(gaps.with_checkpoint(Some(Offset(51))).unconfirmed_from, Some(Offset(50)));
 }
 
 #[test]

@@ -6,8 +6,10 @@ use crate::removal::Reason;
 use crate::removal::deleted::rename_segments;
 use crate::test_support::*;
 use crate::tiered::RemotePrefix;
-use crate::{Log, LogConfig, TieredConfig};
-use corelog_base::{Instant, Now, Offset, ProducerId, TimestampMs};
+use crate::{AppendOrigin, Log, LogConfig, TieredConfig};
+use corelog_base::{Instant, Now, Offset, ProducerEpoch, ProducerId, TimestampMs};
+use corelog_record::BatchBuilder;
+use corelog_record::control::EndTxnMarker;
 use std::path::Path;
 
 const LATER: Now = Now { mono: Instant(0), wall: TimestampMs(NOW_MS + 60_000) };
@@ -125,6 +127,34 @@ fn a_lost_producer_snapshot_is_rebuilt_for_the_upload() {
     std::fs::remove_file(FileKind::Snapshot.path(log.dir(), Offset(2))).unwrap();
     assert_eq!(source.read().unwrap().producer_snapshot, written);
     assert_eq!(snapshot::entries(&written).unwrap()[0].1.last_sequence(), 1);
+}
+
+#[test]
+fn an_upload_takes_the_aborted_transactions_from_the_batches() {
+    let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { segment_bytes: 1 << 20, ..config() });
+    let mut log = open(dir.path(), &config, CLEAN);
+    let builder =
+        |sequence| BatchBuilder::new(Offset(0)).producer(ProducerId(7), ProducerEpoch(0), sequence).transactional();
+    let (mut data, mut abort, marker) = (builder(0), builder(-1), EndTxnMarker { commit: false, coordinator_epoch: 0 });
+    data.append(TimestampMs(NOW_MS), None, None, &[]);
+    abort.append_control(TimestampMs(NOW_MS), marker.control_type(), &marker.value());
+    append(&mut log, data.build());
+    log.append_as_leader(abort.build(), AppendOrigin::Coordinator, log.epoch_at(Offset(0)).unwrap(), now()).unwrap();
+    write(&mut log);
+    log.roll(now());
+    write(&mut log);
+    let path = FileKind::TxnIndex.path(log.dir(), Offset(0));
+    log.close().unwrap();
+    let written = std::fs::read(&path).unwrap();
+    let mut wrong = written.clone();
+    // The first offset.
+    wrong[17] ^= 1;
+    for index in [Some(wrong), Some(Vec::new()), None] {
+        index.map_or_else(|| std::fs::remove_file(&path), |bytes| std::fs::write(&path, bytes)).unwrap();
+        let mut log = open(dir.path(), &config, CLEAN);
+        log.set_tiered_end(Offset(0));
+        assert_eq!(log.next_upload(Offset(2)).unwrap().read().unwrap().txn_index.as_ref(), Some(&written));
+    }
 }
 
 #[test]

@@ -61,11 +61,12 @@ pub(crate) struct BatchChecker {
     remaining: usize,
     /// The start of a batch that continues in the next piece.
     partial: Vec<u8>,
+    last_offset: Option<Offset>,
 }
 
 impl BatchChecker {
     pub fn new(segment_bytes: usize) -> Self {
-        Self { remaining: segment_bytes, partial: Vec::new() }
+        Self { remaining: segment_bytes, partial: Vec::new(), last_offset: None }
     }
 
     pub fn check(&mut self, mut piece: &[u8]) -> Result<(), Damage> {
@@ -77,18 +78,26 @@ impl BatchChecker {
             let (taken, rest) = piece.split_at(missing.min(piece.len()));
             piece = rest;
             if Some(taken.len()) == size {
-                summarize(taken, true)?;
+                self.check_order(summarize(taken, true)?)?;
                 self.remaining -= taken.len();
                 continue;
             }
             self.partial.extend_from_slice(taken);
             if Some(self.partial.len()) == size {
-                summarize(&self.partial, true)?;
+                self.check_order(summarize(&self.partial, true)?)?;
                 self.remaining -= self.partial.len();
                 self.partial.clear();
             }
         }
         Ok(())
+    }
+
+    /// No checksum covers the base offset.
+    fn check_order(&mut self, batch: BatchSummary) -> Result<(), Damage> {
+        match self.last_offset.replace(batch.last_offset) {
+            Some(last) if batch.base_offset <= last => Err(format!("offset {} follows {last}", batch.base_offset)),
+            _ => Ok(()),
+        }
     }
 
     pub fn finish(&self) -> Result<(), Damage> {

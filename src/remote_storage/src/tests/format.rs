@@ -102,5 +102,8 @@ fn batches_are_checked_wherever_the_pieces_end() {
         let mut flipped = log.clone();
         flipped[random.random_range(0..5) * log.len() / 5 + random.random_range(17..log.len() / 5)] ^= 4;
         assert!(check(&flipped, piece_bytes).is_err());
+        let mut raised = log.clone();
+        raised[random.random_range(0..4) * log.len() / 5 + 5] ^= 1;
+        assert!(check(&raised, piece_bytes).is_err(), "a wrong base offset");
     }
 }

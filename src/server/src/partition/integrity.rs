@@ -166,8 +166,7 @@ impl Partition {
         };
         plan.segment > offset
             && is_refused()
-            && self
-                .with_log(|log| plan.segment > log.gaps().compacted_before || log.is_damaged() || !log.config().compact)
+            && self.with_log(|log| log.is_damaged() || !log.gaps().explains(offset..plan.segment))
     }
 
     /// For another replica's repair, whatever the role of this one: records that begin with the first intact batch from
@@ -234,8 +233,9 @@ impl Partition {
         if let Some(aborted) = self.with_log(|log| log.aborted(&plan, offset, end)) {
             aborted.run().await?;
         }
-        Ok(match check_batches(&bytes, plan.segment) {
-            Err(error) => Verdict::Damaged(error.to_string()),
+        let segment_end = self.with_log(|log| log.repair_segment(plan.segment).end());
+        Ok(match check_batches(&bytes, plan.segment, segment_end) {
+            Err(why) => Verdict::Damaged(why),
             Ok((_, true)) if self.is_refused_gap(offset, &plan, Reader::Consumer) => Verdict::Gap(plan.segment),
             Ok((_, false)) if self.is_refused_gap(offset, &plan, Reader::Consumer) => Verdict::Compacted,
             Ok((next, _)) if next > offset.max(plan.segment) => Verdict::Intact(next),
@@ -249,15 +249,18 @@ impl Partition {
 }
 
 /// The offset after the last whole batch, and whether the batches follow `next` and each other without a gap.
-fn check_batches(mut bytes: &[u8], mut next: Offset) -> Result<(Offset, bool), BatchError> {
-    let mut is_contiguous = true;
+fn check_batches(mut bytes: &[u8], mut next: Offset, end: Offset) -> Result<(Offset, bool), String> {
+    let (mut is_contiguous, mut previous_end) = (true, Offset::ZERO);
     while !bytes.is_empty() && !is_legacy(bytes) {
         let batch = match BatchView::parse_checked(bytes) {
             Err(BatchError::Truncated { .. }) => break,
-            parsed => parsed?,
+            parsed => parsed.map_err(|error| error.to_string())?,
         };
         is_contiguous &= batch.header().base_offset() == next;
         next = Offset(batch.header().last_offset().0.saturating_add(1));
+        if batch.header().base_offset() < std::mem::replace(&mut previous_end, next) || next > end {
+            return Err("a batch has a wrong base offset".into());
+        }
         bytes = bytes.get(batch.bytes().len()..).unwrap_or_default();
     }
     Ok((next, is_contiguous))
@@ -267,6 +270,20 @@ fn check_batches(mut bytes: &[u8], mut next: Offset) -> Result<(Offset, bool), B
 mod tests {
     use super::*;
     use corelog_base::Uuid;
+
+    #[test]
+    fn offsets_that_fall_or_pass_the_end_of_the_segment_are_damage() {
+        let check = |bases: [i64; 2]| {
+            let batches = bases.map(|base| {
+                let mut batch = corelog_record::BatchBuilder::new(Offset(base));
+                batch.append(corelog_base::TimestampMs(1), None, None, &[]);
+                batch.build()
+            });
+            check_batches(&batches.concat(), Offset(0), Offset(9)).ok()
+        };
+        let expected = [Some((Offset(2), true)), Some((Offset(9), false)), None, None];
+        assert_eq!([[0, 1], [0, 8], [4, 1], [0, 9]].map(check), expected);
+    }
 
     #[test]
     fn a_log_is_queued_once_for_an_offset_and_once_for_a_range() {

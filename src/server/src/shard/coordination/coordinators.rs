@@ -147,13 +147,22 @@ impl Coordinators {
         }
     }
 
+    /// A repair has brought back records that the partition's coordinator may have skipped.
+    pub(in crate::shard) fn reload_repaired(&self, shard: &Rc<Shard>, partition: &Rc<Partition>) {
+        const WHY: &str = "the log was repaired";
+        let Some(epoch) = partition.leads() else { return };
+        self.reload::<Groups>(shard, partition, epoch, WHY);
+        self.reload::<Transactions>(shard, partition, epoch, WHY);
+        self.reload::<ShareStates>(shard, partition, epoch, WHY);
+    }
+
     /// Replaces a running coordinator whose memory may differ from its log.
-    fn reload<M: Hosted>(&self, shard: &Rc<Shard>, partition: &Rc<Partition>, epoch: LeaderEpoch) {
+    fn reload<M: Hosted>(&self, shard: &Rc<Shard>, partition: &Rc<Partition>, epoch: LeaderEpoch, why: &str) {
         let running = M::family(self);
         let Some((_, previous)) = running.borrow_mut().remove(&partition.id) else { return };
         tracing::warn!(
             topic = %partition.name.topic, partition = %partition.name,
-            "an append failed but may still commit; loading {} again",
+            "{why}; loading {} again",
             M::WHAT
         );
         previous.resign(shard.now());
@@ -257,7 +266,7 @@ fn start_coordinator<M: Hosted>(
         }
     };
     let log = PartitionLog::of(shard, partition, epoch, |shard, partition, epoch| {
-        shard.coordinators.reload::<M>(shard, partition, epoch)
+        shard.coordinators.reload::<M>(shard, partition, epoch, "an append failed but may still commit")
     });
     let coordinator = Coordinator::new(config, Box::new(log), Box::new(perform));
     coordinator.led_in(epoch);

@@ -8,11 +8,11 @@
 use super::flush::checkpoint_flushed;
 use super::retention::ids_where;
 use super::tombstones::{must_hold, plan_hold};
-use crate::partition::Partition;
+use crate::partition::{Partition, Verdict};
 use crate::shard::failure::disk_failed;
 use crate::shard::replicas::{Job, Lease, WarningKind};
-use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices};
-use corelog_base::local::{Event, join_all};
+use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices, call_all};
+use corelog_base::local::Event;
 use corelog_base::{Instant, Offset, TimestampMs, TopicIdPartition, TopicPartition};
 use corelog_log::cleaner::range::{Cleanable, cleanable};
 use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, RoundStep, Throttle};
@@ -178,9 +178,7 @@ async fn clean_logs(shard: Rc<Shard>, worker: usize) {
 
 /// The dirtiest log of all cores that is due.
 async fn survey_all(shard: &Rc<Shard>) -> (Option<(ShardIndex, TopicIdPartition)>, Option<TimestampMs>) {
-    let cores = (0..shard.shard_count()).map(ShardIndex);
-    let surveys = cores.map(|core| shard.call(core, survey));
-    let surveys = join_all(surveys.collect()).await;
+    let surveys = call_all(shard, survey).await;
     let mut dirtiest: Option<(f64, ShardIndex, TopicIdPartition)> = None;
     let mut look_again: Option<TimestampMs> = None;
     for (core, survey) in surveys.into_iter().enumerate().filter_map(|(i, s)| Some((ShardIndex(i), s.ok()?))) {
@@ -338,7 +336,7 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
     let (name, dir, config) = (partition.name.clone(), plan.dir.clone(), shard.live().cleaner.clone());
     let (first, end) = (plan.range.first_dirty, plan.range.end);
     drop(partition);
-    if shard.is_member() && !checkpoint_flushed(shard, id, end).await {
+    if shard.is_member() && (!checkpoint_flushed(shard, id, end).await || has_unexplained_gap(shard, id, &plan).await) {
         return Ok(false);
     }
     let hold = plan_hold(shard, &id, dir.clone()).await.map_err(CleanError::Read)?;
@@ -392,12 +390,27 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
     Ok(true)
 }
 
+/// Reports records that are missing between two segments. After the round they would look compacted.
+async fn has_unexplained_gap(shard: &Shard, id: TopicIdPartition, plan: &RoundPlan) -> bool {
+    let bases = plan.closed.iter().map(|segment| segment.base).chain([plan.active_base]);
+    for base in bases.filter(|base| plan.range.first_dirty < *base && *base <= plan.range.end) {
+        let Some(partition) = shard.partition(&id).filter(|it| it.refuses_gaps() && !shard.is_stopping()) else {
+            break;
+        };
+        if let Verdict::Gap(_) = partition.verify(base.plus(-1)).await {
+            partition.suspect(base.plus(-1)..base);
+            return true;
+        }
+    }
+    false
+}
+
 /// False if the old segments have changed meanwhile.
 async fn swap(partition: &Rc<Partition>, replacement: Replacement, end: Offset, stats: RoundStats) -> io::Result<bool> {
     let is_merged = |base: &Offset| replacement.old.binary_search_by_key(base, |it| it.base).is_ok_and(|at| at > 0);
     let update = partition.update_gaps(|gaps| {
         gaps.note_compaction(end, stats.tombstones_removed_before);
-        gaps.held_bytes = stats.held_bytes;
+        (gaps.held_bytes, gaps.unconfirmed_from) = (stats.held_bytes, None);
         gaps.segments = partition.with_log(|log| log.segment_sizes().map(|(base, _)| base).collect());
         gaps.segments.retain(|base| *base < gaps.compacted_before && !is_merged(base));
     });

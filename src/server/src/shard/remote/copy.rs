@@ -124,9 +124,11 @@ impl Manager {
     /// A segment that ends early would claim records that it lacks, and the other replicas would delete theirs. The check
     /// that this starts either has the replica rebuilt, or finds that the log was once compacted.
     async fn check_complete(&self, upload: &Upload, records_end: Offset) -> Result<(), String> {
-        let ends_early = records_end < upload.source.next;
+        let next = upload.source.next;
         let check = on_owner(&self.metadata.shard, upload.id, move |owner, partition| {
             let gap = records_end.max(partition.start_offset());
+            let ends_early =
+                gap < next && partition.with_log(|log| log.is_damaged() || !log.gaps().explains(gap..next));
             let is_suspect = ends_early && partition.refuses_gaps();
             if is_suspect {
                 partition.suspect(gap..gap.plus(1));

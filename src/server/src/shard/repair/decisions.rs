@@ -12,6 +12,8 @@ pub(super) enum Obstacle {
     AbsentReplica,
     /// Something that passes by itself.
     Temporary,
+    /// The disk has no room for the new segment.
+    NoRoom,
     /// Only a copy of the leader's whole log helps.
     NeedsRebuild,
     /// The log was closed or truncated, or the broker stops.

@@ -116,16 +116,13 @@ pub async fn verify_suspects(shard: Rc<Shard>) {
 async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end }: Range<Offset>) {
     let Some(partition) = shard.partition(&id) else { return };
     let name = &partition.name;
-    let is_explained = |gap: Range<Offset>| {
-        partition.with_log(|log| gap.end <= log.gaps().compacted_before || log.gaps().is_lost(&gap))
-    };
     let cause = match partition.verify(offset).await {
         Verdict::Unknown => return,
         Verdict::Intact(next) => return partition.suspect(next..end),
-        Verdict::Gap(next) if !is_explained(offset..next) => {
+        Verdict::Gap(next) => {
             format!("the records from offset {offset} to {next} are missing")
         }
-        Verdict::Gap(_) | Verdict::Compacted => return partition.set_gaps(Gaps::Accepted),
+        Verdict::Compacted => return partition.set_gaps(Gaps::Accepted),
         Verdict::Damaged(why) => format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()),
     };
     if shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, &partition)) {

@@ -104,6 +104,12 @@ impl Repairer {
         self.shard.image().partition(&self.id).is_some_and(|it| others.iter().all(|id| it.isr.contains(id)))
     }
 
+    fn is_below_min_isr(&self) -> bool {
+        let image = self.shard.image();
+        let min_isr = self.shard.topic_config(&image, &self.name.topic).min_insync_replicas;
+        image.partition(&self.id).is_some_and(|it| it.isr.len() < it.replicas.len().min(min_isr as usize))
+    }
+
     async fn run(&self) -> Result<(), Obstacle> {
         let (shard, id) = (&self.shard, self.id);
         self.unless_ended(self.lease.granted()).await?;
@@ -116,6 +122,7 @@ impl Repairer {
         let mut pending = self.partition()?.with_log(|log| Vec::from_iter(log.segment_sizes().map(|(base, _)| base)));
         let (mut pause, mut is_first, begun) = (RETRY_MIN, true, shard.now().mono);
         let reader_wait = shard.shared.config.member.as_ref().map_or(Duration::ZERO, |it| it.repair_reader_wait);
+        let mut were_holes_skipped = false;
         while let (Some(obstacle), took) = self.round(&mut pending).await? {
             let (others, leader, is_last_leader) = self.replicas();
             match obstacle {
@@ -124,10 +131,13 @@ impl Repairer {
                 Obstacle::AbsentReplica if leader.is_some() || is_last_leader => {
                     self.advance(ReplicaFault::AwaitingReplica)?
                 }
+                // As in Kafka, a damaged replica in the ISR is better than a partition that takes no writes.
+                Obstacle::NoRoom if self.is_below_min_isr() => self.advance(ReplicaFault::AwaitingReplica)?,
                 _ => {}
             }
             if shard.now().mono.since(begun) >= reader_wait || self.is_loss_accepted() {
                 self.partition()?.set_gaps(Gaps::RefusedToFollowers);
+                were_holes_skipped = true;
             }
             // The first round reads the whole log.
             let rest = if std::mem::take(&mut is_first) { Duration::ZERO } else { took * RETRY_FACTOR };
@@ -136,6 +146,9 @@ impl Repairer {
         }
         self.accept_as_it_is().await?;
         shard.maintenance.cleaner.forget(&id);
+        if were_holes_skipped {
+            shard.coordinators.reload_repaired(shard, &self.partition()?);
+        }
         clear_fault(shard, &*self.partition()?);
         Ok(())
     }
@@ -353,7 +366,7 @@ impl Repairer {
             let Some(Filling { len, offsets, .. }) = locked(segment).filling(&records, &rest, rest.end) else {
                 return Ok(None);
             };
-            let Some(more) = runtime::blocking(move || keys.add(&records[..len])).await else { return Ok(None) };
+            let Some(more) = runtime::blocking(move || keys.read(&records[..len])).await else { return Ok(None) };
             (keys, rest.start) = (more, offsets.end);
         }
         Ok(Some(Arc::new(keys)))
@@ -386,7 +399,11 @@ impl Repairer {
 
     async fn rewrite(&self, segment: &Segment, may_be_compacted: bool) -> Result<(), Obstacle> {
         let (holes, mut fetched_bytes, mut lost) = (locked(segment).holes.clone(), 0, 0);
-        self.on(segment, SegmentRepair::check_room).await?;
+        if let missing @ 1.. = self.on(segment, SegmentRepair::missing_room).await? {
+            let cause = format!("the repair of a segment needs {missing} more free bytes on its disk");
+            self.shard.shared.log_warnings.set(WarningKind::Repair, self.id, &self.name, cause);
+            return Err(Obstacle::NoRoom);
+        }
         for hole in &holes {
             let (bytes, offsets) = self.fill(segment, hole, may_be_compacted).await?;
             (fetched_bytes, lost) = (fetched_bytes + bytes, lost + offsets);
