@@ -37,8 +37,8 @@ BUGS = [
         "consumers skip a hole that a repair may fill",
         "repair-wait",
         "server/src/partition/integrity.rs",
-        "is_refused()",
-        "is_refused() && matches!(reader, Reader::Replica { .. })",
+        "self.integrity.state.gaps.get() == Gaps::Refused",
+        "false",
     ),
     Bug(
         "recovery does not sync a rebuilt transaction index",

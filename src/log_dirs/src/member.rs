@@ -7,7 +7,7 @@ use corelog_config::Config;
 use corelog_log::directories::dir::LogDir;
 use corelog_log::directories::dirs::LogDirs;
 use corelog_log::format::files::read_partition_metadata;
-use corelog_log::recovery::loss::Loss;
+use corelog_log::recovery::loss::{Loss, has_emptied_topic_id};
 use corelog_log::removal::stray::{Cause, set_aside_log};
 use corelog_metadata::MetadataImage;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
@@ -114,6 +114,7 @@ fn note_lost_logs(image: &MetadataImage, node: BrokerId, dirs: &LogDirs, suspect
                 suspects.contains(&name)
                     && had_records(dirs, &name)
                     && matches!(read_partition_metadata(&dir.path().join(name.to_string())), Ok(None))
+                    && !has_emptied_topic_id(&dir.path().join(name.to_string()))
             }
             None => had_records(dirs, &name) || (!directory.is_reserved() && !online.contains(&directory)),
         };
@@ -128,7 +129,9 @@ fn set_aside_if_stray(dirs: &LogDirs, name: &TopicPartition, assigned: Option<Uu
     let Some(dir) = dirs.of_partition(name) else { return Ok(()) };
     let path = dir.path().join(name.to_string());
     // A file that cannot be read is reported when the log is opened.
-    if assigned.is_some() && read_partition_metadata(&path).map_or(true, |found| found == assigned) {
+    if assigned.is_some()
+        && read_partition_metadata(&path).map_or(true, |found| found == assigned || has_emptied_topic_id(&path))
+    {
         return Ok(());
     }
     let stray = set_aside_log(&path, name, Cause::Unknown)?;

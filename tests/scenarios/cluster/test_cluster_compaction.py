@@ -255,7 +255,7 @@ def test_a_repair_from_a_replica_that_never_compacted_brings_no_deleted_key_back
     assert set(table(cluster, "t", 1)) == {"first", "second", "third", "churn"} and is_untouched(cluster[1])
 
     cluster[2].stop()
-    (cluster[2].partition_dir("t") / "partition.metadata").write_text("junk")
+    (cluster[2].partition_dir("t") / "partition.metadata").write_text("")
     cluster.start()
     wait_for(lambda: warnings(cluster[2]) == [("t-0", "repair")], "a log that cannot be opened waits for an order", 60)
     assert values(cluster[2], "t", "first") and not list(cluster[2].data.glob("*-stray"))

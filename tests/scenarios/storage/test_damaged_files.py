@@ -44,7 +44,7 @@ def test_a_vanished_segment_stops_the_compaction_of_its_own_log_until_the_next_s
     broken, other = with_segments(node, "broken"), with_segments(node, "other")
     broken[1].unlink()
     configure(node, "broken", "cleanup.policy", "compact")
-    wait_for(lambda: warnings(broker) == [("broken-0", "compaction")], "the warning", 30)
+    wait_for(lambda: ("broken-0", "compaction") in warnings(broker), "the warning", 30)
     assert health(broker)["status"] == "degraded" and metric(broker, "corelog_log_warnings", kind="compaction") == 1
     configure(node, "other", "cleanup.policy", "compact")
     # Compaction drops records without a key.
@@ -92,6 +92,16 @@ def test_compaction_stops_at_an_abort_that_the_transaction_index_lacks(make_brok
     index.with_suffix(".index").unlink()
     broker.start()
     wait_for(lambda: offsets(broker, "t") == [5], "the advice lets compaction go on", 30)
+
+
+def test_a_segment_that_a_reader_misses_is_reported(make_broker):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    lost = with_segments(node, "t")[1]
+    broker.stop()
+    for file in lost.parent.glob(f"{lost.stem}.*"):
+        file.unlink()
+    assert offsets(broker.start(), "t") == [0, 2, 3]
+    wait_for(lambda: warnings(broker) == [("t-0", "records_lost")], "the warning", 30)
 
 
 def test_a_lost_end_is_reported_until_an_operator_accepts_it(make_broker):

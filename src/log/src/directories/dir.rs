@@ -12,6 +12,7 @@ use crate::removal::disk;
 use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{Offset, TopicPartition, Uuid};
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties, MetaPropertiesError};
+use corelog_ring::file::{File, OpenMode};
 use corelog_ring::{copy, fs};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -254,6 +255,15 @@ impl LogDir {
             recovery_point: offset_in(RecoveryPoints),
             log_start: offset_in(LogStarts),
             high_watermark: offset_in(HighWatermarks),
+        }
+    }
+
+    /// The first checkpoint may be far off. Until then an empty copy says that the leader epochs confirm every offset.
+    pub(crate) fn begin_log_starts_copy(&self) {
+        if self.was_clean() || !fs::exists(&self.path.join(LogStarts.name())) {
+            let created = File::open(&self.path.join(LogStartsCopy.name()), OpenMode::Create);
+            // Without it a start believes the checkpoint, as Apache Kafka does.
+            drop(created.and_then(|_| fs::sync_dir(&self.path)));
         }
     }
 

@@ -9,7 +9,7 @@ use crate::format::files::{
 };
 use crate::journal::Marker;
 use crate::recovery::found::start_after_deletion;
-use crate::recovery::loss::{Expected, confirmed_log_start, find_lost_compacted_segments};
+use crate::recovery::loss::{Expected, confirmed_log_start, find_lost_compacted_segments, has_emptied_topic_id};
 use crate::recovery::progress::Progress;
 use crate::recovery::recover::{Recovery, UnrecoveredLog};
 use crate::removal::stray::{Cause, set_aside_log};
@@ -95,6 +95,7 @@ impl LogDirs {
         // A new partition's directory may be lost in a crash with all that it held.
         let may_be_lost = self.are_all_online() && self.dirs().iter().any(|dir| !dir.was_clean());
         let known: HashSet<&TopicPartition> = wanted.iter().map(|one| &one.name).collect();
+        self.dirs().iter().for_each(LogDir::begin_log_starts_copy);
         self.set_aside_nobodys(&known);
         self.forget_deleted(&known);
         for one in wanted {
@@ -252,6 +253,14 @@ impl LogDirs {
                 "the partition directory is missing; recreating it empty, without the records up to offset {}",
                 known.end_reached()
             );
+        }
+        if log.topic_id().is_none()
+            && !log.is_blank()
+            && self.marks_damage.load(Ordering::Relaxed)
+            && has_emptied_topic_id(&path)
+        {
+            let file = path.join(PARTITION_METADATA);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{} is empty", file.display())));
         }
         if at_start && log.topic_id().is_none() && Self::is_lost_id(dir, &path, wanted)? {
             tracing::warn!(

@@ -5,7 +5,9 @@ use crate::core::Log;
 use crate::directories::dir::{CheckpointEntry, LogDir};
 use crate::directories::dirs::{LogDirs, locked};
 use crate::format::epochs::Epochs;
-use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, read_partition_metadata, restore_partition_metadata};
+use crate::format::files::{
+    FileKind, LEADER_EPOCH_CHECKPOINT, is_partition_metadata_lost, read_partition_metadata, restore_partition_metadata,
+};
 use crate::recovery::found::{Found, FoundSegment, next_offset_of};
 use crate::recovery::recover::UnrecoveredLog;
 use crate::removal::disk;
@@ -123,6 +125,11 @@ pub fn mark_damaged(dir: &Path) -> io::Result<()> {
     File::open(&dir.join(DAMAGE_MARKER), OpenMode::Create).and_then(|_| fs::sync_dir(dir))
 }
 
+/// Whether a log with records has an empty `partition.metadata`. A member syncs it before the first record. Blocking.
+pub fn has_emptied_topic_id(dir: &Path) -> bool {
+    is_partition_metadata_lost(dir).unwrap_or(false) && disk::log_bytes(dir).is_ok_and(|bytes| bytes > 0)
+}
+
 fn first_epoch_start(path: &Path) -> Option<Offset> {
     let text = fs::read(&path.join(LEADER_EPOCH_CHECKPOINT)).ok()?;
     Epochs::decode(&String::from_utf8_lossy(&text))?.entries().first().map(|first| first.start)
@@ -234,11 +241,11 @@ impl LogDirs {
     /// Rewrites `partition.metadata` if it is malformed. True if it was. Blocking.
     pub fn restore_topic_id(&self, name: &TopicPartition, topic_id: Uuid) -> io::Result<bool> {
         let Some(path) = self.of_partition(name).map(|dir| log_path(dir, name)) else { return Ok(false) };
-        match read_partition_metadata(&path) {
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                restore_partition_metadata(&path, topic_id).map(|()| true)
-            }
-            _ => Ok(false),
+        let is_malformed = read_partition_metadata(&path).is_err_and(|it| it.kind() == io::ErrorKind::InvalidData);
+        if is_malformed || has_emptied_topic_id(&path) {
+            restore_partition_metadata(&path, topic_id).map(|()| true)
+        } else {
+            Ok(false)
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::network::{self, BoundListener};
 use crate::shard::maintenance::stray_logs;
 use crate::shard::maintenance::{hold_reserves, release_reserves};
 use crate::shard::security::load_certificates;
-use crate::shard::{Shard, ShardIndex, post_all, remote, wanted_logs};
+use crate::shard::{Shard, ShardIndex, post_all, remote, repair, wanted_logs};
 use corelog_log::directories::dir::LogDir;
 use corelog_log_dirs::KnownDirs;
 use corelog_metadata::MetadataImage;
@@ -145,6 +145,7 @@ impl Startup {
 
     /// Accepts connections, and starts the background work on logs.
     pub async fn listen(&self, shard: &Rc<Shard>) -> Result<(), Failure> {
+        post_all(shard, |shard| runtime::spawn(repair::verify_suspects(shard.clone())).detach());
         self.accept(shard).await?;
         runtime::spawn_background(hold_reserves(shard.clone())).detach();
         post_all(shard, |shard| shard.log_dir_mover.resume(shard));

@@ -79,6 +79,8 @@ pub enum Gaps {
     /// As in Kafka.
     #[default]
     Accepted,
+    /// No other replica has them, but the operator should know.
+    Reported,
     /// Only a replica that is away may have them. A follower that copied the gap would keep it for good.
     RefusedToFollowers,
     Refused,
@@ -86,7 +88,6 @@ pub enum Gaps {
 
 #[derive(Default)]
 pub(super) struct Integrity {
-    /// Unset on a standalone node, which has no other copy.
     suspects: OnceCell<Rc<SuspectLogs>>,
     pub(super) state: IntegrityState,
 }
@@ -121,7 +122,7 @@ impl Partition {
 
     /// True where missing offsets in this log may be records that another replica still has.
     pub fn refuses_gaps(&self) -> bool {
-        self.integrity.state.gaps.get() != Gaps::Accepted
+        matches!(self.integrity.state.gaps.get(), Gaps::Refused | Gaps::RefusedToFollowers)
     }
 
     pub fn set_gaps(&self, gaps: Gaps) {
@@ -158,15 +159,23 @@ impl Partition {
     }
 
     /// True where a read from `offset` would skip the end of a segment, which compaction does not explain.
-    pub(super) fn is_refused_gap(&self, offset: Offset, plan: &ReadPlan, reader: Reader) -> bool {
-        let is_refused = || match self.integrity.state.gaps.get() {
-            Gaps::Accepted => false,
-            Gaps::RefusedToFollowers => matches!(reader, Reader::Replica { .. }),
-            Gaps::Refused => true,
-        };
+    fn is_unexplained_gap(&self, offset: Offset, plan: &ReadPlan) -> bool {
         plan.segment > offset
-            && is_refused()
+            && self.integrity.state.gaps.get() != Gaps::Accepted
             && self.with_log(|log| log.is_damaged() || !log.gaps().explains(offset..plan.segment))
+    }
+
+    /// Has such a gap verified. True if `reader` must not pass it.
+    pub(super) fn stops_at_gap(&self, offset: Offset, plan: &ReadPlan, reader: Reader) -> bool {
+        if !self.is_unexplained_gap(offset, plan) {
+            return false;
+        }
+        self.suspect(offset..offset.plus(1));
+        if matches!(reader, Reader::Replica { .. }) {
+            self.refuses_gaps()
+        } else {
+            self.integrity.state.gaps.get() == Gaps::Refused
+        }
     }
 
     /// For another replica's repair, whatever the role of this one: records that begin with the first intact batch from
@@ -236,8 +245,8 @@ impl Partition {
         let segment_end = self.with_log(|log| log.repair_segment(plan.segment).end());
         Ok(match check_batches(&bytes, plan.segment, segment_end) {
             Err(why) => Verdict::Damaged(why),
-            Ok((_, true)) if self.is_refused_gap(offset, &plan, Reader::Consumer) => Verdict::Gap(plan.segment),
-            Ok((_, false)) if self.is_refused_gap(offset, &plan, Reader::Consumer) => Verdict::Compacted,
+            Ok((_, true)) if self.is_unexplained_gap(offset, &plan) => Verdict::Gap(plan.segment),
+            Ok((_, false)) if self.is_unexplained_gap(offset, &plan) => Verdict::Compacted,
             Ok((next, _)) if next > offset.max(plan.segment) => Verdict::Intact(next),
             Ok(_) if LegacyEntry::parse_checked(&bytes).is_ok() => Verdict::Unknown,
             Ok(_) if is_legacy(&bytes) => {

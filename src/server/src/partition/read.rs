@@ -65,8 +65,7 @@ impl Partition {
                 Ok(planned) => planned,
                 Err(error) => return self.failed_read(ask.offset, &error),
             };
-            if self.is_refused_gap(ask.offset, &plan, ask.reader) {
-                self.suspect(ask.offset..ask.offset.plus(1));
+            if self.stops_at_gap(ask.offset, &plan, ask.reader) {
                 return Fetched::failed(ErrorCode::KafkaStorageError);
             }
             self.note_served(ask.offset);

@@ -20,7 +20,7 @@ use super::Failure;
 use super::startup::{self, Startup, unless_ending};
 use crate::shard::cluster::membership::{BrokerState, MembershipFacts};
 use crate::shard::log_dir_moves::cordon_at_start;
-use crate::shard::{Ending, Shard, all_cores, repair};
+use crate::shard::{Ending, Shard, post_all};
 use corelog_base::Uuid;
 use corelog_base::local::Event;
 use corelog_cluster::health::InternalTopicFactors;
@@ -159,10 +159,7 @@ impl Member {
         tasks.reporters.push(runtime::spawn(repairs.run(shard.clone())));
         let ports = startup.listeners.iter().map(|listener| listener.address.port()).collect();
         tasks.reporters.push(runtime::spawn(disks::run(self.clone(), ports)));
-        for core in all_cores(shard) {
-            shard.post(core, |shard| shard.replication.start(shard));
-            shard.post(core, |shard| runtime::spawn(repair::verify_suspects(shard.clone())).detach());
-        }
+        post_all(shard, |shard| shard.replication.start(shard));
         startup.listen(shard).await?;
         tasks.reporters.push(runtime::spawn(log_ends::run(self.clone())));
         tasks.reporters.push(runtime::spawn(load::run(self.clone())));

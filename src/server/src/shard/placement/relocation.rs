@@ -227,6 +227,7 @@ fn receive(shard: &Rc<Shard>, partitions: Vec<DetachedPartition>, refused: Refus
         let flush_at = detached.flush_at;
         let partition = Rc::new(Partition::attach(detached));
         shard.replicas.insert(partition.clone());
+        partition.set_suspect_logs(&shard.replication.suspect_logs);
         if shard.is_member() {
             shard.replication.adopt(shard, &partition);
         }

@@ -29,6 +29,8 @@ pub(in crate::shard) fn note_opened(shard: &Shard, partition: &Partition) {
     if !shard.is_member() {
         // No repair will come, so compaction need not wait.
         partition.with_log(|log| log.set_damaged(false));
+        partition.set_suspect_logs(&shard.replication.suspect_logs);
+        partition.set_gaps(Gaps::Reported);
         if let Some(loss) = loss.filter(|loss| *loss != Loss::Marked) {
             tracing::error!(topic = %name.topic, partition = %name, error = %loss, "the log has lost records, and there is no other replica");
             shard.shared.log_warnings.set(WarningKind::RecordsLost, id, name, loss);
@@ -120,12 +122,19 @@ async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end 
         Verdict::Unknown => return,
         Verdict::Intact(next) => return partition.suspect(next..end),
         Verdict::Gap(next) => {
+            if !shard.is_member() {
+                // Otherwise the next reader would bring back a warning that the operator has accepted.
+                drop(partition.update_gaps(|gaps| gaps.note_lost(offset..next)).await);
+            }
             format!("the records from offset {offset} to {next} are missing")
         }
         Verdict::Compacted => return partition.set_gaps(Gaps::Accepted),
         Verdict::Damaged(why) => format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()),
     };
-    if shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, &partition)) {
+    let is_open = shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, &partition));
+    if is_open && !shard.is_member() {
+        shard.shared.log_warnings.set(WarningKind::RecordsLost, id, name, cause);
+    } else if is_open {
         partition.with_log(|log| log.set_damaged(true));
         partition.set_gaps(Gaps::Refused);
         set_fault(shard, id, name, ReplicaFault::Damaged, cause);

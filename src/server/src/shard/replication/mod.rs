@@ -79,7 +79,6 @@ impl Replication {
 
     /// On a member: takes over a partition that has come to `shard` from another core.
     pub(super) fn adopt(&self, shard: &Rc<Shard>, partition: &Partition) {
-        partition.set_suspect_logs(&self.suspect_logs);
         if let Some(registration) = shard.borrow_image().partition(&partition.id) {
             self.under_replicated.borrow_mut().update(partition.id, registration, shard.shared.identity.node_id);
         }

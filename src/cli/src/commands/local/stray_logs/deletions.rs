@@ -30,7 +30,9 @@ impl Deletions {
         if gaps.compacted_before == Offset::ZERO && !is_compacted(&stray.partition.topic, config)? {
             return Ok(Self { log_start, keys: None });
         }
-        let removed_before = gaps.tombstones_removed_before;
+        // Such a log has itself missed tombstones.
+        let removed_before =
+            if GapHistory::read(&stray.files)?.may_differ { Offset(i64::MAX) } else { gaps.tombstones_removed_before };
         let log = ComparedLog { dir: log.to_owned(), start: log_start, is_replicated: false, compacted: Some(gaps) };
         let mut comparison = Comparison::open(&stray.files, log)?;
         comparison.keys.lift_memory_limit();
