@@ -236,7 +236,7 @@ start_simulations() {
 
 # Always the same packages: fewer would give dependencies other features, and the broker would be compiled again.
 workspace=(--workspace --exclude corelog-clients)
-# At a low priority, on the CPU time that the debug build and the Rust tests leave unused.
+# At a low priority, on the CPU time that the other steps leave unused.
 start_release_build() {
   start "release build" nice cargo build --release "${workspace[@]}" --bin corelog --bin simulation --bin quorum-simulation
 }
@@ -296,7 +296,6 @@ esac
 
 step "lint tools" lint_tools
 debug_build
-rust_tests rust "${workspace[@]}"
 scenario_tools
 require "release build"
 bench "bench counts" campaign bench/campaigns/ci/counts.toml --no-floor --syscalls
@@ -311,8 +310,9 @@ fi
 start_simulations
 start_when_idle simulation-overflow "$target/debug/simulation" --from 1001 --seeds 16 # only this build has overflow checks
 start_when_idle quorum-overflow "$target/debug/quorum-simulation" --seeds 30
-start_lint --built
 start_packaging
+rust_tests rust "${workspace[@]}" # they leave half of the CPU time to the jobs above
+start_lint --built
 if [ "$(id -u)" -eq 0 ]; then start_kafka_tests $kafka_tests; else left_out+=("Apache Kafka's integration tests: they need root"); fi
 scenarios clients "$@"
 collect packaging; scenarios packages packages # these mostly wait, so the other checks go on beside them

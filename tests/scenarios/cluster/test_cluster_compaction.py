@@ -204,7 +204,8 @@ def test_a_leader_keeps_tombstones_for_a_replica_that_copies_slowly(cluster):
     assert cluster.partitions("slow")[0].isr == {1, 2}
     configure(cluster, BROKER, "", leader_replication_throttled_rate=1 << 30)
     cluster.wait_for_isr("slow", [1, 2, 3])
-    compact_until(cluster, "slow", lambda: not values(cluster[1], "slow", "gone"))
+    # A consumer could otherwise get the value just before a compaction, and miss its expired tombstone just after.
+    compact_until(cluster, "slow", lambda: not any(values(cluster[id], "slow", "gone") for id in (1, 3)))
     assert set(table(cluster, "slow", 3)) == {"churn", *(f"key{n}" for n in range(100))}
     assert is_untouched(cluster[3])
 

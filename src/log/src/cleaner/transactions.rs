@@ -94,7 +94,7 @@ impl Transactions {
 
     /// Fails if the index, which no checksum covers, contradicts a marker. Compaction would then remove committed records, or let
     /// aborted ones supersede them.
-    pub fn check_marker(&mut self, header: &BatchHeader, marker: Marker) -> Result<(), String> {
+    pub(super) fn check_marker(&mut self, header: &BatchHeader, marker: Marker) -> Result<(), String> {
         self.begin_up_to(header.last_offset().0);
         let (producer, offset) = (header.producer_id().0, header.base_offset());
         let indexed_abort = self.aborted.get(&producer).map(|it| it.txn.last).filter(|last| *last >= offset);
