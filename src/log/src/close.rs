@@ -45,7 +45,10 @@ impl Log {
         let last = self.segments.len() - 1;
         let (mut written, mut paths) = (Vec::new(), Vec::new());
         for (i, segment) in self.segments.iter_mut().enumerate().filter(|(_, s)| !s.synced) {
-            let unchanged = i == last && !dirty && segment.offset_index.tail().is_empty();
+            // Apache Kafka takes the age of a segment from this entry, which a flush does not write.
+            segment.finish_time_index();
+            let unchanged =
+                i == last && !dirty && segment.offset_index.tail().is_empty() && segment.time_index.tail().is_empty();
             if unchanged && segment.txn_index != TxnIndexState::Entries(0) {
                 // A flush leaves the active segment's indexes to recovery, but a clean start trusts this one.
                 paths.push(FileKind::TxnIndex.path(&dir, segment.base));
@@ -53,7 +56,6 @@ impl Log {
             if segment.written.size == 0 || unchanged {
                 continue;
             }
-            segment.finish_time_index();
             write_index_tails(segment, &dir)?;
             written.extend(segment.file.clone());
             paths.extend(unsynced_paths(segment, &dir));

@@ -82,7 +82,9 @@ impl Log {
             let floor = |offset| segment.offset_index.floor_in_tail::<OffsetEntry>(offset, segment.base);
             TimeView {
                 view: SegmentView::of(segment, &self.dir, &self.suspects),
-                max: (known.timestamp != TimestampMs::NONE).then_some(known),
+                // Retention may have taken it from the index without a check.
+                max: (known.timestamp != TimestampMs::NONE && (segment.is_age_confirmed || !segment.synced))
+                    .then_some(known),
                 time_entries_on_disk: segment.time_index.entries_on_disk(),
                 time_tail,
                 offset_tail: target.and_then(floor),

@@ -75,7 +75,8 @@ pub(crate) fn load_active(
         segment.txn_index = TxnIndexState::AsFound;
     }
     segment.is_age_confirmed = false;
-    segment.written = segment.written.found(found.size as u32, next, entries, max);
+    segment.written = segment.written.found(found.size as u32, next, entries, time);
+    segment.written.max_time = max.unwrap_or(segment.written.max_time);
     segment.written.first_timestamp = timestamp_at_start.map_or_else(|| first_timestamp(&file, found.size), Ok)?;
     segment.offset_index = Index::on_disk(entries.0);
     segment.time_index = Index::on_disk(entries.1);

@@ -51,6 +51,32 @@ fn retention_goes_by_the_batches_whatever_the_time_index_says() {
 }
 
 #[test]
+fn the_time_index_ends_with_the_largest_timestamp_after_a_flush_and_after_a_start_without_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let reopen = || open(dir.path(), &LogConfig::default(), CLEAN);
+    for at in [0, 50] {
+        let mut log = reopen();
+        append(&mut log, batch(1, 10, at));
+        flush(&mut log);
+        log.close().unwrap();
+    }
+    let path = FileKind::TimeIndex.path(&dir.path().join("t-0"), Offset::ZERO);
+    let index = fs::read(&path).unwrap();
+    assert_eq!(index[12..20], (NOW_MS + 50).to_be_bytes());
+    fs::write(&path, &index[..12]).unwrap();
+    let mut log = reopen();
+    log.roll(now());
+    append(&mut log, batch(1, 10, 10));
+    log.close().unwrap();
+    assert_eq!(fs::read(&path).unwrap(), index);
+
+    fs::write(&path, &index[..12]).unwrap();
+    let mut log = reopen();
+    assert_eq!(expired_after(&mut log, 0), 0);
+    assert_eq!(look(log.max_timestamp()).map(|found| found.offset), Some(Offset(1)));
+}
+
+#[test]
 fn a_segment_that_has_vanished_expires_with_the_next() {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path()).close().unwrap();
