@@ -65,12 +65,14 @@ def test_a_client_cannot_forward_a_change_in_the_name_of_a_user(cluster):
 @pytest.mark.timeout(180 + 60 * KILLS)
 def test_no_id_is_given_twice_while_leaders_are_killed_and_frozen(cluster):
     acknowledged, stop = [], threading.Event()
+    # Making a client waits for the broker, which fails while it is down.
+    registries = {broker.id: Registry(broker) for broker in cluster.brokers}
 
     def register(broker):
         for number in itertools.count():
             text, subject = record(f"n{broker.id}_{number}"), f"failover{number % 3}"
             try:
-                status, answer = Registry(broker).request(f"POST /subjects/{subject}/versions", {"schema": text})
+                status, answer = registries[broker.id].request(f"POST /subjects/{subject}/versions", {"schema": text})
                 assert status == 200 or status >= 500, answer
                 acknowledged.extend([(broker.id, (subject, answer["version"]), (answer["id"], text))] if status == 200 else [])
             except (OSError, http.client.HTTPException):
@@ -94,6 +96,7 @@ def test_no_id_is_given_twice_while_leaders_are_killed_and_frozen(cluster):
                 cluster.wait_for_leader(TOPIC, other_than=leader.id)
                 wait_for_progress()
                 leader.thaw() if round % 2 else leader.start()
+                registries[leader.id] = Registry(leader)
                 cluster.wait_for_isr(TOPIC)
             wait_for_progress()
         finally:
