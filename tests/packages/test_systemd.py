@@ -226,4 +226,5 @@ def test_a_node_of_a_cluster_is_sent_to_the_manual_and_both_installers_protect_i
         machine.add_properties(f"log.dirs={directory}")
         machine(f"install -d -o corelog {directory}; {format}; drop_in Restart=no; systemctl reset-failed")
         machine.refusal("systemctl start corelog")
-        assert f"because its unit sets {setting}" in machine("journalctl --sync; journalctl -u corelog")
+        # journald cannot tell the unit of a process that has ended before it reads the line.
+        eventually(lambda: f"because its unit sets {setting}" in machine("journalctl -t corelog -p warning"), "the reason")
