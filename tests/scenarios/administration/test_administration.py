@@ -3,6 +3,8 @@
 import json
 import re
 
+import pytest
+
 from harness.broker import IS_CORELOG, java
 from harness.paths import ROOT
 from harness.process import run
@@ -15,6 +17,12 @@ TOOL_TOUR = str(ROOT / "tests" / "harness" / "ToolTour.java")
 CONFIGS = "kafka.admin.ConfigCommand"
 TOOLS = "org.apache.kafka.tools."
 TOPIC = "administered"
+
+
+@pytest.fixture(scope="module")
+def broker(_module_brokers):
+    """No retention check may run: AdminTour writes records dated 2023 and sets `retention.ms` on their topic."""
+    return _module_brokers(group_initial_rebalance_delay_ms=200, log_initial_task_delay_ms=3_600_000).start()
 
 
 def configs(kind, name, *change):

@@ -250,7 +250,7 @@ def _open_transactions(address):
 
 def test_hanging_transactions_are_found_and_aborted(kafka, make_broker):
     """Partitions that do not ask the coordinator take transactions it does not know (as those before KIP-890 did)."""
-    broker = make_broker(transaction_partition_verification_enable="false", transaction_state_log_num_partitions=1).start()
+    broker = make_broker(transaction_partition_verification_enable="false", transaction_state_log_num_partitions=1, log_retention_ms=-1).start()
     server = ("--bootstrap-server", broker.address)
     assert ours("topics", *server, "--create", "--topic", "txn", "--partitions", "3").code == 0
     _open_transactions(broker.address)

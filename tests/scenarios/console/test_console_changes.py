@@ -85,7 +85,7 @@ def test_offsets_are_reset_after_a_preview_and_a_group_is_deleted(page, cluster,
 
 @pytest.mark.parametrize("kind, key", [("consumer", 68), ("share", 76)])
 def test_a_group_with_members_is_not_changed(cluster, alice, kind, key):
-    cluster.create_topic(kind, [[2]])
+    cluster.create_topic(kind, [[2]], retention_ms=-1)
     produce(cluster[2], kind, [b"x"] * 3)
     member = dict(GroupId=kind, MemberId="m", RebalanceTimeoutMs=60000, SubscribedTopicNames=[kind], TopicPartitions=[])
     wait_for(lambda: ask(cluster[2], key, 1, **member)["ErrorCode"] == 0, "the member")
@@ -174,7 +174,7 @@ def test_disks_and_the_quorum_fit_a_phone_and_a_stopped_broker_is_named(page, cl
     page.emulate(phone=True)
     for view, texts in {"disks": ["Broker 2", "Online"], "quorum": ["Node 100", "Observer"], "acls": ["User:bob"], "reassignments": ["No partition"], "balancer": ["Nothing has to move"]}.items():
         assert page.open(alice.url(view)).sees(*texts).evaluate("document.documentElement.scrollWidth") == 375, view
-    cluster.create_topic("halved", [[1], [2]])
+    cluster.create_topic("halved", [[1], [2]], retention_ms=-1)
     produce(cluster[1], "halved", [b"still here"])
     cluster[2].stop()
     page.open(alice.url("disks")).sees("Broker 2 is fenced")

@@ -31,7 +31,7 @@ def ca(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def node(_module_brokers, ca):
-    node = _module_brokers(corelog_shards=5, corelog_mqtt_max_subscriptions=5,
+    node = _module_brokers(corelog_shards=5, corelog_mqtt_max_subscriptions=5, log_retention_ms=-1,
                            corelog_mqtt_topic_rules="sensors/# -> sensors, small/# -> small, typed/# -> typed",
                            corelog_mqtt_topic_regex_list="alarms:.*/alarm", corelog_mqtt_subscriber_queue_max_bytes=16384,
                            corelog_mqtt_receive_maximum=10, corelog_mqtt_websocket_origins="https://app.example",

@@ -22,7 +22,7 @@ MIB = 1 << 20
 @pytest.fixture(scope="module")
 def node(_module_brokers):
     node = _module_brokers(corelog_shards=3, corelog_mqtt_topic_rules="spBv1.0/# -> sparkplug", corelog_console_allow_changes="true",
-                           corelog_mqtt_subscriber_queue_max_bytes=16384, transaction_state_log_num_partitions=1, **ADMIN)
+                           corelog_mqtt_subscriber_queue_max_bytes=16384, transaction_state_log_num_partitions=1, log_retention_ms=-1, **ADMIN)
     return mqtt.listen(node).start()
 
 
@@ -112,7 +112,7 @@ def test_the_last_record_of_competing_publishers_is_the_retained_message(node):
 
 
 def test_a_kafka_producer_sets_retained_messages_within_the_filters_also_across_a_crash(make_broker):
-    node = mqtt.listen(make_broker(corelog_mqtt_retained_kafka_filters="config/#", **ADMIN)).start()
+    node = mqtt.listen(make_broker(corelog_mqtt_retained_kafka_filters="config/#", log_retention_ms=-1, **ADMIN)).start()
     is_stored = lambda: any(b"config/#" in file.read_bytes() for file in node.data.glob("__mqtt_sessions-0/*.log"))
     eventually(is_stored, "the broker's subscription")
     retain = lambda key, *values: produce(node, "mqtt", values, key, [("mqtt.retain", b"true")])
