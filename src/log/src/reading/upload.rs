@@ -3,16 +3,12 @@
 use crate::core::Log;
 use crate::format::epochs::Epochs;
 use crate::format::files::FileKind;
-use crate::format::index::{Entry, OffsetEntry, TimeEntry};
 use crate::format::scan::Scanner;
 use crate::format::snapshot;
-use crate::format::txn_index;
-use crate::producers::Producers;
-use crate::reading::segment_time::SegmentTime;
-use crate::recovery::mend::build_indexes;
+use crate::format::txn_index::{self, AbortedTxn};
 use crate::recovery::rebuild::replay_producers;
 use crate::recovery::txn_rebuild::aborted_in;
-use crate::segment::{Segment, Tail, TxnIndexState};
+use crate::segment::{Segment, Tail};
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
@@ -34,10 +30,7 @@ pub struct UploadSource {
     dir: Arc<Path>,
     /// The local segments up to this one.
     segments: Vec<(Offset, Tail)>,
-    largest_time: Option<TimestampMs>,
     index_interval_bytes: u32,
-    index_entries: (u32, u32),
-    has_txn_index: bool,
 }
 
 /// What is uploaded.
@@ -79,10 +72,7 @@ impl Log {
             epochs,
             dir: self.dir.clone(),
             segments: self.segments.range(..=index).map(|segment| (segment.base, segment.written)).collect(),
-            largest_time: segment.largest_time().filter(|_| segment.is_age_confirmed),
             index_interval_bytes: self.config.index_interval_bytes,
-            index_entries: (segment.offset_index.entries_on_disk(), segment.time_index.entries_on_disk()),
-            has_txn_index: segment.txn_index != TxnIndexState::Entries(0),
         })
     }
 
@@ -107,70 +97,68 @@ impl Log {
     }
 }
 
+/// What the batch headers of a segment say.
+struct Contents {
+    /// With its indexes in memory.
+    segment: Segment,
+    has_gap: bool,
+    has_markers: bool,
+}
+
 impl UploadSource {
-    /// Blocking. A missing index is an error: without its transaction index a segment would serve aborted records.
+    /// Builds all indexes from the batches: no checksum covers their files, and the other replicas delete theirs after the upload.
+    /// Blocking.
     pub fn read(&self) -> io::Result<UploadFiles> {
-        let path = |kind: FileKind| kind.path(&self.dir, self.base);
-        let index = |kind: FileKind, len: usize| {
-            let mut bytes = if len == 0 { Vec::new() } else { fs::read(&path(kind))? };
-            bytes.truncate(len);
-            io::Result::Ok(bytes)
-        };
-        let log = File::open(&path(FileKind::Log), OpenMode::Read)?;
-        let mut time_index = index(FileKind::TimeIndex, self.index_entries.1 as usize * TimeEntry::SIZE)?;
-        let confirm = || SegmentTime::confirm(&self.dir, self.base, self.size).map(|time| time.latest());
-        let max_timestamp = self.largest_time.map_or_else(confirm, Ok)?;
-        let last_entry = time_index.chunks_exact(TimeEntry::SIZE).last().map(|it| TimeEntry::parse(it, self.base));
-        if last_entry.is_some_and(|entry| entry.timestamp != max_timestamp) {
-            time_index =
-                build_indexes(&self.dir, self.base, self.size, self.index_interval_bytes)?.time_index.tail().into();
-        }
-        let txn_index = if self.has_txn_index { fs::read(&path(FileKind::TxnIndex))? } else { Vec::new() };
-        let Some(mut aborted) = txn_index::decode(&txn_index, self.base) else {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "its transaction index is malformed"));
-        };
+        let path = FileKind::Log.path(&self.dir, self.base);
+        let log = File::open(&path, OpenMode::Read)?;
+        let contents = self.scan(&log)?;
+        let (aborted, segment) = (self.aborted(&log, &contents)?, contents.segment);
         let replay =
             || self.with_earlier(|segments, snapshots| replay_producers(&self.dir, segments, snapshots, self.next));
-        let producer_snapshot =
-            snapshot::read(&self.dir, self.next).map_or_else(|| replay().map(|it| snapshot::encode(&it)), Ok)?;
-        let has_markers = |producers: Producers| producers.iter().any(|(_, it)| it.coordinator_epoch >= 0);
-        // No checksum covers the index, and the other replicas delete theirs after the upload.
-        if self.has_txn_index || snapshot::decode(&producer_snapshot).is_some_and(has_markers) {
-            let scanner = Scanner::new(log.clone(), 0, self.size.into(), false);
-            aborted.extend(self.with_earlier(|segments, snapshots| {
-                aborted_in(scanner, &self.dir, &segments[..segments.len() - 1], snapshots, self.base)
-            })?);
-            // The batches decide, if it is known which transactions were open at their start.
-            if self.base == Offset::ZERO || snapshot::read(&self.dir, self.base).is_some() {
-                aborted.reverse();
-            }
-            aborted.sort_by_key(|txn| txn.last);
-            aborted.dedup_by_key(|txn| txn.last);
-        }
-        let offset_index = index(FileKind::OffsetIndex, self.index_entries.0 as usize * OffsetEntry::SIZE)?;
-        let last_indexed = offset_index.chunks_exact(OffsetEntry::SIZE).last();
-        let records_end =
-            match self.records_end(&log, last_indexed.map_or(0, |it| OffsetEntry::parse(it, self.base).position))? {
-                end if end == self.next => end,
-                _ => self.records_end(&log, 0)?,
-            };
-        if records_end > self.next {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "its last batch has offsets of the next segment"));
-        }
         Ok(UploadFiles {
             log,
-            records_end,
-            max_timestamp,
-            offset_index,
-            time_index,
+            records_end: segment.written.next,
+            max_timestamp: segment.largest_time().map_or_else(|| fs::mtime_ms(&path).map(TimestampMs), Ok)?,
+            offset_index: segment.offset_index.tail().into(),
+            time_index: segment.time_index.tail().into(),
             txn_index: Some(txn_index::encode(&aborted)).filter(|bytes| !bytes.is_empty()),
-            producer_snapshot,
+            producer_snapshot: snapshot::read(&self.dir, self.next)
+                .map_or_else(|| replay().map(|it| snapshot::encode(&it)), Ok)?,
         })
     }
 
-    fn records_end(&self, log: &File, from: u32) -> io::Result<Offset> {
-        let last = Scanner::new(log.clone(), from.min(self.size).into(), self.size.into(), false).last_offset()?;
-        Ok(last.map_or(self.base, |last| Offset(last.0.saturating_add(1))))
+    fn scan(&self, log: &File) -> io::Result<Contents> {
+        let (mut segment, mut has_gap, mut has_markers) = (Segment::new(self.base, TimestampMs::NONE), false, false);
+        let mut scanner = Scanner::new(log.clone(), 0, self.size.into(), false);
+        while let Some(batch) = scanner.next()? {
+            let batch = batch.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why.to_string()))?;
+            if batch.meta.base < segment.written.next || !(batch.meta.base..self.next).contains(&batch.meta.last) {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "a batch has a wrong base offset"));
+            }
+            has_gap |= batch.meta.base > segment.written.next;
+            has_markers |= batch.header.is_some_and(|header| header.is_control());
+            segment.batch_written(&batch.meta, self.index_interval_bytes);
+        }
+        segment.finish_time_index();
+        Ok(Contents { has_gap: has_gap || segment.written.next < self.next, segment, has_markers })
+    }
+
+    fn aborted(&self, log: &File, contents: &Contents) -> io::Result<Vec<AbortedTxn>> {
+        let mut aborted = Vec::new();
+        if contents.has_markers {
+            let scanner = Scanner::new(log.clone(), 0, self.size.into(), false);
+            aborted = self.with_earlier(|segments, snapshots| {
+                aborted_in(scanner, &self.dir, &segments[..segments.len() - 1], snapshots, self.base)
+            })?;
+        }
+        let knows_open_transactions = self.base == Offset::ZERO || snapshot::read(&self.dir, self.base).is_some();
+        if contents.has_gap || !knows_open_transactions {
+            // The file knows of batches that are gone, so its entries come first.
+            aborted.splice(..0, txn_index::read(&FileKind::TxnIndex.path(&self.dir, self.base), self.base)?);
+            aborted.sort_by_key(|txn| txn.last);
+            aborted.dedup_by_key(|txn| txn.last);
+        }
+        Ok(aborted)
     }
 
     /// Calls `read` with the segments up to this one, and their producer snapshots.

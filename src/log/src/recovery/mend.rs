@@ -143,7 +143,7 @@ impl Mending {
 }
 
 /// A closed segment with its indexes in memory. `InvalidData` if a batch header is damaged. Blocking.
-pub(crate) fn build_indexes(dir: &Path, base: Offset, size: u32, interval: u32) -> io::Result<Segment> {
+fn build_indexes(dir: &Path, base: Offset, size: u32, interval: u32) -> io::Result<Segment> {
     let mut segment = Segment::new(base, TimestampMs::NONE);
     let mut scanner = Scanner::open(&segment.path(dir), size)?;
     while let Some(batch) = scanner.next()? {

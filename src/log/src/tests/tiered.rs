@@ -146,10 +146,10 @@ fn an_upload_takes_the_aborted_transactions_from_the_batches() {
     let path = FileKind::TxnIndex.path(log.dir(), Offset(0));
     log.close().unwrap();
     let written = std::fs::read(&path).unwrap();
-    let mut wrong = written.clone();
-    // The first offset.
-    wrong[17] ^= 1;
-    for index in [Some(wrong), Some(Vec::new()), None] {
+    let (mut wrong_first, mut wrong_last) = (written.clone(), written.clone());
+    wrong_first[17] ^= 1;
+    wrong_last[25] ^= 8;
+    for index in [Some(wrong_first), Some(wrong_last), Some(vec![0xff; written.len()]), Some(Vec::new()), None] {
         index.map_or_else(|| std::fs::remove_file(&path), |bytes| std::fs::write(&path, bytes)).unwrap();
         let mut log = open(dir.path(), &config, CLEAN);
         log.set_tiered_end(Offset(0));
@@ -186,4 +186,28 @@ fn a_log_that_starts_after_the_remote_records_knows_their_producers_and_epochs()
         assert_eq!(log.epoch_at(Offset(0)), leader.epoch_at(Offset(0)));
         assert_eq!(log.producers().get(ProducerId(7)).unwrap().last_sequence(), 2);
     }
+}
+
+#[test]
+fn an_upload_spreads_neither_a_wrong_index_nor_a_wrong_base_offset() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &LogConfig { segment_bytes: 1 << 20, ..config() }, CLEAN);
+    for count in [1, 5] {
+        (0..count).for_each(|at| _ = append(&mut log, batch(1, 5000, at)));
+        log.roll(now());
+        write(&mut log);
+    }
+    flush(&mut log);
+    log.set_tiered_end(Offset(1));
+    let flip = |kind: FileKind, at: usize| {
+        let path = kind.path(log.dir(), Offset(1));
+        let (intact, mut bytes) = std::fs::read(&path).map(|it| (it.clone(), it)).unwrap();
+        bytes[at] ^= 1;
+        std::fs::write(path, bytes).map(|()| intact).unwrap()
+    };
+    let (source, intact) =
+        (log.next_upload(Offset(6)).unwrap(), (flip(FileKind::OffsetIndex, 15), flip(FileKind::TimeIndex, 15)));
+    assert_eq!(source.read().map(|it| (it.offset_index, it.time_index)).unwrap(), intact);
+    flip(FileKind::Log, 7);
+    assert_eq!(source.read().unwrap_err().to_string(), "a batch has a wrong base offset");
 }

@@ -129,11 +129,10 @@ impl Manager {
             let gap = records_end.max(partition.start_offset());
             let ends_early =
                 gap < next && partition.with_log(|log| log.is_damaged() || !log.gaps().explains(gap..next));
-            let is_suspect = ends_early && partition.refuses_gaps();
-            if is_suspect {
+            if ends_early {
                 partition.suspect(gap..gap.plus(1));
             }
-            ready(is_suspect || may_lack_records(owner, partition.id))
+            ready((ends_early && partition.refuses_gaps()) || may_lack_records(owner, partition.id))
         });
         if check.await == Some(false) {
             Ok(())
@@ -151,7 +150,8 @@ impl Manager {
         });
         suspect.await;
         format!(
-            "cannot read segment {base}: {cause}. If no replica has it intact, use DeleteRecords up to offset {next}"
+            "cannot read segment {base}: {cause}. If no replica has it intact, stop the broker and delete its .index: the next \
+             start sets only the damaged bytes aside"
         )
     }
 
