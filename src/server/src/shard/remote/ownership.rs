@@ -245,10 +245,14 @@ impl Metadata {
         }
         let (dirs, file) = (online_dirs(&self.shard), OwnerFile { is_restored: false, ..file });
         let write = move || dirs.iter().try_for_each(|dir| file.write(dir)).map(|()| file);
-        // After an error the next scan tries again.
-        if let Ok(file) = runtime::blocking(write).await {
-            let mut state = ownership.state();
-            (state.file, state.is_saved) = (Some(file), true);
+        match runtime::blocking(write).await {
+            Ok(file) => {
+                let mut state = ownership.state();
+                (state.file, state.is_saved) = (Some(file), true);
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot record the object store's owner in the log directories; retrying")
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use super::verify::verify_before;
 use super::with_lineage;
 use crate::partition::Partition;
 use crate::shard::Shard;
-use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
+use corelog_base::{LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use corelog_log::Truncation;
 use corelog_log::format::snapshot;
 use corelog_log::tiered::RemotePrefix;
@@ -100,9 +100,16 @@ impl Metadata {
                 }
                 listing => listing.map_err(|error| error.to_string())?,
             };
+            let partial = Vec::from_iter(stored.iter().filter(|it| !it.is_complete).map(|it| it.segment.id));
             let listed = self.rebuild(id, &request.topic, log_start, stored).await?;
             if request.is_restored || request.is_only_replica || request.end.offset == log_start {
-                log_start = self.first_stored(id, log_start, listed.start).await?;
+                log_start = self.first_stored(id, log_start, listed.start, &partial).await?;
+            }
+            if log_start > request.log_start {
+                tracing::warn!(
+                    topic = %request.topic, partition = %format_args!("{}-{}", request.topic, id.partition),
+                    "the object store has no records from offset {} to {log_start}; the log starts after them", request.log_start
+                );
             }
             last_unknown = listed.last_unknown;
         }
@@ -167,12 +174,13 @@ impl Metadata {
     }
 
     /// Passes the first segments that were deleted after the metadata's copy was made. A known segment may have another
-    /// prefix than the listing, so each is asked for by its own name.
+    /// prefix than the listing, so each is asked for by its own name. The `partial` ones may lack only their manifests.
     async fn first_stored(
         &self,
         id: TopicIdPartition,
         log_start: Offset,
         listed: Option<Offset>,
+        partial: &[Uuid],
     ) -> Result<Offset, String> {
         let is_before = |start: Offset| listed.is_none_or(|listed| start < listed);
         let known: Vec<(RemoteSegment, Offset)> = self.logs.index().segments(id).map_or_else(Vec::new, |segments| {
@@ -182,6 +190,9 @@ impl Metadata {
         let mut start = log_start;
         for (segment, end) in known {
             let begins = segment.start_offset;
+            if partial.contains(&segment.id) {
+                return Ok(start.min(begins).max(log_start));
+            }
             match self.logs.storage.read_metadata(segment).await {
                 Err(error) if error.kind == ErrorKind::NotFound => start = start.max(end),
                 Err(error) if error.kind != ErrorKind::Corrupt => return Err(error.to_string()),
