@@ -4,7 +4,8 @@ use corelog_base::{Offset, TopicPartition};
 use corelog_config::Config;
 use corelog_log::format::checkpoint::{CLEANED, LOG_STARTS, OffsetCheckpoint};
 use corelog_log::gaps::GapHistory;
-use corelog_log::removal::comparison::{ComparedLog, Comparison};
+use corelog_log::removal::Cause;
+use corelog_log::removal::comparison::{ComparedLog, Comparison, LogBatches};
 use corelog_log::removal::missing_keys::MissingKeys;
 use corelog_log::removal::stray::StrayLog;
 use corelog_log_dirs::MetadataInfo;
@@ -30,9 +31,13 @@ impl Deletions {
         if gaps.compacted_before == Offset::ZERO && !is_compacted(&stray.partition.topic, config)? {
             return Ok(Self { log_start, keys: None });
         }
-        // Such a log has itself missed tombstones.
-        let removed_before =
-            if GapHistory::read(&stray.files)?.may_differ { Offset(i64::MAX) } else { gaps.tombstones_removed_before };
+        // The partition may have used these offsets again, so retention may have taken a later tombstone.
+        let first = LogBatches::open(&stray.files)?.next_from(Offset::ZERO)?;
+        let has_expired = matches!(stray.cause, Cause::Truncation | Cause::Damage)
+            && first.is_some_and(|it| it.offsets.start < log_start);
+        // A log that may differ has itself missed tombstones.
+        let may_lack_any = has_expired || GapHistory::read(&stray.files)?.may_differ;
+        let removed_before = if may_lack_any { Offset(i64::MAX) } else { gaps.tombstones_removed_before };
         let log = ComparedLog { dir: log.to_owned(), start: log_start, is_replicated: false, compacted: Some(gaps) };
         let mut comparison = Comparison::open(&stray.files, log)?;
         comparison.keys.lift_memory_limit();

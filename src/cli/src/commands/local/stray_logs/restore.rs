@@ -51,6 +51,12 @@ pub fn run(stray: &StrayLog, config: &Config, target: &Target, streams: &mut Str
         stray.topic_id.is_none() || read_partition_metadata(path).is_ok_and(|id| id == stray.topic_id)
     };
     let replica = live.as_ref().filter(is_same_topic);
+    if replica.is_none() && topic == &*stray.partition.topic && !target.include_deleted {
+        return Err(failed(
+            "This node has no replica of that partition, so it cannot tell which records were deleted or overwritten since. \
+             Restore to another topic, or add --include-deleted",
+        ));
+    }
     let deletions = replica
         .filter(|_| !target.include_deleted)
         .map(|path| Deletions::find(stray, path, config).map_err(about(path)));
