@@ -75,6 +75,8 @@ public class Dirty {
                 boolean last = batch == 59;
                 for (int n = 1 + random.nextInt(8); n > 0; n--, offset++) {
                     byte[] key = !last && random.nextInt(20) == 0 ? null : ("key-" + (random.nextInt(3) == 0 ? random.nextInt(1500) : random.nextInt(100))).getBytes();
+                    // The first half counts as compacted.
+                    if (segment < 5 && key != null) key = ("key-" + offset).getBytes();
                     byte[] value = !last && random.nextInt(4) == 0 ? null : ("value " + offset + " " + "x".repeat(random.nextInt(80))).getBytes();
                     builder.appendWithOffset(offset, magic == 0 ? -1 : time + random.nextInt(50), key, value, null);
                 }

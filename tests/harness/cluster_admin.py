@@ -13,7 +13,7 @@ from .wire import Connection
 
 #: seconds; JVMs start slowly on a loaded machine
 DEADLINE = 150
-REQUEST_TIMED_OUT, TOPIC_ALREADY_EXISTS, NOT_CONTROLLER = 7, 36, 41
+REQUEST_TIMED_OUT, TOPIC_ALREADY_EXISTS, NOT_CONTROLLER, PREFERRED_LEADER_NOT_AVAILABLE = 7, 36, 41, 80
 
 
 class PartitionState(NamedTuple):
@@ -173,7 +173,8 @@ class ClusterAdmin:
         """Makes a replica the preferred one and elects it. Returns when it serves."""
         state = self.wait_for_state(topic, lambda state: leader in state.isr, f"{leader} in the ISR", partition)
         self.reassign(topic, [leader, *(id for id in state.replicas if id != leader)], partition)
-        self.elect(topic, partition)
+        # The controller learns of the end of a repair with the next heartbeat.
+        wait_for(lambda: self.elect(topic, partition) != PREFERRED_LEADER_NOT_AVAILABLE, f"{leader} may lead", within=90)
         self.wait_for_leader(topic, leader, partition)
         self.high_watermark(topic, partition)
 

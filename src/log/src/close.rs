@@ -67,10 +67,15 @@ impl Log {
         if self.unsynced.epochs {
             paths.push(dir.join(LEADER_EPOCH_CHECKPOINT));
         }
-        if dirty && end > Offset::ZERO {
-            let path = FileKind::Snapshot.path(&dir, end);
-            write_snapshot(&path, &snapshot::encode(&self.producers))?;
-            paths.push(path);
+        // It also confirms the checkpoints of the log's end.
+        let path = FileKind::Snapshot.path(&dir, end);
+        if end > Offset::ZERO && (dirty || !fs::exists(&path)) {
+            match write_snapshot(&path, &snapshot::encode(&self.producers)) {
+                Ok(()) => paths.push(path),
+                // A flushed log closes on a full disk too.
+                Err(_) if !dirty => disk::delete_auxiliary(&path)?,
+                Err(error) => return Err(error),
+            }
         }
         paths.extend(self.unsynced.snapshots.iter().map(|s| FileKind::Snapshot.path(&dir, *s)));
         let loose = !paths.is_empty() || (self.unsynced.any() && end > Offset::ZERO);

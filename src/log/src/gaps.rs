@@ -42,11 +42,12 @@ pub struct GapHistory {
     pub may_differ: bool,
     /// Of the expired tombstones and markers that the last compaction kept for an absent replica.
     pub held_bytes: u64,
-    /// The base offsets of the segments before `compacted_before`, as the last compaction left them.
-    pub segments: Vec<Offset>,
+    /// The base offsets and sizes of the segments before `compacted_before`, as the last compaction left them.
+    pub segments: Vec<(Offset, u64)>,
     /// Only the cleaner's checkpoint says that the log is compacted beyond this, so the next round maps the keys from here.
-    /// It is not stored.
     pub unconfirmed_from: Option<Offset>,
+    /// Records before this offset are lost, and no operator has accepted that.
+    pub unaccepted_loss_before: Offset,
     /// Offsets that a repair found on no replica.
     lost: Vec<Range<Offset>>,
 }
@@ -75,6 +76,8 @@ pub struct Fill {
     pub has_transactions: bool,
     /// The records that the source's later tombstones delete were left out.
     pub is_filtered: bool,
+    /// The source may have missed tombstones, also inside the hole.
+    pub may_source_differ: bool,
 }
 
 impl Fill {
@@ -93,6 +96,7 @@ static NO_GAPS: GapHistory = GapHistory {
     held_bytes: 0,
     segments: Vec::new(),
     unconfirmed_from: None,
+    unaccepted_loss_before: Offset::ZERO,
     lost: Vec::new(),
 };
 
@@ -141,13 +145,19 @@ impl GapHistory {
         let (Range { start, end }, source) = (fill.offsets.clone(), fill.source);
         let removed_before = source.tombstones_removed_before.min(end);
         let lacks_tombstone = fill.has_gap && start > log_start && removed_before > start.max(own.finished_before);
-        let revives_key = !fill.is_filtered && fill.may_revive_keys(own);
+        let revives_key = (!fill.is_filtered && fill.may_revive_keys(own))
+            || (fill.may_source_differ && own.tombstones_removed_before > start);
         // Compaction drops a transaction from the index together with its aborted records.
         let revives_aborted = fill.has_transactions && own.started_before > end && source.finished_before < end;
         self.may_differ |= lacks_tombstone || (fill.may_add_records && (revives_key || revives_aborted));
         if fill.has_gap {
             self.note_compaction(source.started_before, removed_before);
         }
+    }
+
+    /// For when something other than compaction has changed the segments.
+    pub fn forget_sizes(&mut self) {
+        self.segments.iter_mut().for_each(|(_, size)| *size = 0);
     }
 
     pub fn note_lost(&mut self, mut offsets: Range<Offset>) {
@@ -184,7 +194,7 @@ impl GapHistory {
     /// If the cleaner's checkpoint is ahead, Apache Kafka or an older release has compacted the log, and any tombstone may be gone.
     pub fn with_checkpoint(mut self, cleaned: Option<Offset>) -> Self {
         if let Some(cleaned) = cleaned.filter(|cleaned| *cleaned > self.compacted_before) {
-            self.unconfirmed_from = Some(self.compacted_before).filter(|before| *before > Offset::ZERO);
+            self.unconfirmed_from.get_or_insert(self.compacted_before);
             self.note_compaction(cleaned, cleaned);
             (self.held_bytes, self.segments) = (0, Vec::new());
         }
@@ -206,24 +216,34 @@ impl GapHistory {
             held_bytes,
             segments,
             lost,
-            unconfirmed_from: _,
+            unconfirmed_from,
+            unaccepted_loss_before,
         } = self;
         let offsets =
             format!("{compacted_before} {tombstones_removed_before} {copied_before} {source_compacted_before}");
         let lost = String::from_iter(lost.iter().map(|range| format!("{} {}\n", range.start, range.end)));
-        let bases = String::from_iter(segments.iter().map(|base| format!(" {base}")));
-        let body = format!("0\n{offsets} {} {held_bytes}\n{}{bases}\n{lost}", u8::from(*may_differ), segments.len());
+        let bases = String::from_iter(segments.iter().map(|(base, size)| format!(" {base} {size}")));
+        let (may_differ, unconfirmed) = (u8::from(*may_differ), unconfirmed_from.unwrap_or(Offset(-1)));
+        let state = format!("{may_differ} {held_bytes} {unconfirmed} {unaccepted_loss_before}");
+        let body = format!("1\n{offsets} {state}\n{}{bases}\n{lost}", segments.len());
         format!("{:08x}\n{body}", crc32c::crc32c(body.as_bytes()))
     }
 
     fn decode(text: &str) -> Option<Self> {
         let (_, body) =
             text.split_once('\n').filter(|(crc, body)| *crc == format!("{:08x}", crc32c::crc32c(body.as_bytes())))?;
-        let numbers: Vec<i64> = body.split_whitespace().map(|word| word.parse().ok()).collect::<Option<_>>()?;
-        let [0, compacted, removed, copied, source, may_differ, held, count, ref rest @ ..] = numbers[..] else {
+        let mut numbers: Vec<i64> = body.split_whitespace().map(|word| word.parse().ok()).collect::<Option<_>>()?;
+        if let [0, _, _, _, _, _, _, count, ..] = numbers[..] {
+            // Version 0 lacks two fields, and the sizes of its segments.
+            let end = usize::try_from(count).ok()?.checked_add(8).filter(|end| *end <= numbers.len())?;
+            numbers.splice(7..end, [-1, 0, 0]);
+        }
+        let [0 | 1, compacted, removed, copied, source, may_differ, held, unconfirmed, loss, count, ref rest @ ..] =
+            numbers[..]
+        else {
             return None;
         };
-        let (segments, lost) = rest.split_at_checked(count.try_into().ok()?)?;
+        let (segments, lost) = rest.split_at_checked(count.checked_mul(2)?.try_into().ok()?)?;
         Some(Self {
             compacted_before: Offset(compacted),
             tombstones_removed_before: Offset(removed),
@@ -231,10 +251,15 @@ impl GapHistory {
             source_compacted_before: Offset(source),
             may_differ: may_differ != 0,
             held_bytes: held.try_into().ok()?,
-            segments: segments.iter().copied().map(Offset).collect(),
-            unconfirmed_from: None,
+            segments: segments.chunks_exact(2).map(|pair| (Offset(pair[0]), pair[1] as u64)).collect(),
+            unconfirmed_from: (unconfirmed >= 0).then_some(Offset(unconfirmed)),
+            unaccepted_loss_before: Offset(loss),
             lost: lost.chunks_exact(2).map(|pair| Offset(pair[0])..Offset(pair[1])).collect(),
         })
+    }
+
+    pub(crate) fn only_unaccepted_loss(&self) -> Self {
+        Self { unaccepted_loss_before: self.unaccepted_loss_before, ..Self::default() }
     }
 
     pub(crate) fn shared(self) -> Option<Arc<Self>> {

@@ -79,7 +79,10 @@ pub fn reconcile(config: &Config, image: &MetadataImage, dirs: &LogDirs) -> Resu
     let online = dirs.online_ids();
     let (mut offline, mut empty) = (HashSet::new(), 0);
     for (id, name, directory) in replicas_of(image, node).filter(|(_, name, _)| dirs.of_partition(name).is_none()) {
-        if dirs.are_all_online() || online.contains(&directory) {
+        // A move may have ended in the offline directory before the controller heard of it.
+        let may_have_moved =
+            || image.partition(&id).is_some_and(|it| it.replicas.len() == 1) && !had_records(dirs, &name);
+        if dirs.are_all_online() || (online.contains(&directory) && !may_have_moved()) {
             dirs.dirs().iter().for_each(|dir| dir.forget(&name));
             empty += 1;
         } else {

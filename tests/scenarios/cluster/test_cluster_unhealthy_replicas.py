@@ -17,6 +17,7 @@ from harness.loopfs import FaultyFs, LoopFs
 from harness.observe import get, metric
 from harness.paths import SCRATCH
 from harness.process import run
+from harness.tiered import warnings
 from harness.variants import long
 
 pytestmark = pytest.mark.corelog
@@ -100,6 +101,7 @@ def wait_for_repair(cluster, topic):
     """Broker 1 is online, in sync and has every record, and no old log is left."""
     cluster.wait_for_state(topic, lambda state: state.isr == set(state.replicas) and not state.offline, "all replicas are back")
     assert len(cluster.wait_for_equal_replicas(topic)) >= len(RECORDS)
+    wait_for(lambda: all(it["partition"] != f"{topic}-0" for it in health(cluster[1])["replica_faults"]), "the repair ends", 60)
     wait_for(lambda: not list(cluster[1].data.glob(f"{topic}-0.*")), "the old log is deleted", 30)
 
 
@@ -214,13 +216,14 @@ def test_logs_that_were_damaged_while_their_leader_was_down_are_repaired(make_cl
         damage(segments[topic])
     cluster[1].start()
     report = health(cluster[1])
-    faults = {it["partition"]: it["fault"] for it in report["replica_faults"]}
+    faults = {it["partition"]: it["fault"].replace("awaiting_replica", "damaged") for it in report["replica_faults"]}
     expected = {"first-segment-0": "damaged", "middle-log-file-0": "damaged", "malformed-id-0": "unopened"}
     if controller == JAVA:
         # A corelog controller takes such logs into its comparison at once.
         expected |= dict.fromkeys(["last-segment-0", "short-last-segment-0", "missing-id-0"], "incomplete")
     assert report["status"] == "degraded" and expected.items() <= faults.items()
-    assert metric(cluster[1], "corelog_unhealthy_replicas", fault="damaged") == 2
+    wait_for(lambda: metric(cluster[1], "corelog_unhealthy_replicas", fault="awaiting_replica") == 2, "the damaged logs go online", 30)
+    cluster.wait_for_leader("middle-log-file", 1)
     cluster.start()
     for topic in DAMAGE:
         cluster.wait_for_state(topic, lambda state: state.isr >= {2, 3}, "the intact replicas are in sync")
@@ -311,6 +314,7 @@ def test_readers_wait_for_offsets_that_only_an_absent_replica_has(make_cluster, 
     cluster[1].start()
     faults = lambda: [it["fault"] for it in health(cluster[1])["replica_faults"]]
     wait_for(lambda: faults() == ["awaiting_replica"], "the repair waits", 30)
+    cluster.high_watermark("t")
     if ending != "timeout":
         partitions = [{"Partition": 0, "FetchOffset": 2, "PartitionMaxBytes": 1 << 20, "CurrentLeaderEpoch": -1}]
         response = cluster.ask(1, 11, cluster[1], ReplicaId=-1, MaxBytes=1 << 20, SessionEpoch=-1, Topics=[{"Topic": "t", "Partitions": partitions}])
@@ -366,7 +370,7 @@ def test_a_coordinator_that_skipped_a_hole_loads_again_after_the_repair(make_clu
 def test_a_gap_that_no_replica_can_fill_hides_no_later_one(cluster):
     segments = with_segments(cluster, "two-gaps", replicas=[1, 2])
     for value in RECORDS:
-        write(cluster, "two-gaps", value)
+        assert cluster.produce("two-gaps", [value]) == 0
     for damaged, lost in (((2, 1), segments[1].name), ((1,), segments[3].name)):
         for id in damaged:
             cluster[id].stop()
@@ -375,6 +379,63 @@ def test_a_gap_that_no_replica_can_fill_hides_no_later_one(cluster):
         assert read(cluster, "two-gaps") == RECORDS[:2] + RECORDS[4:] + RECORDS
         wait_for(lambda: not any(health(cluster[id])["unhealthy_replicas"] for id in (1, 2)), "the repairs end", 60)
         cluster.wait_for_isr("two-gaps")
+        assert ("two-gaps-0", "records_lost") in warnings(cluster[1])
+
+
+def test_a_hole_of_many_segments_is_filled_segment_by_segment(cluster):
+    with_segments(cluster, "long-hole", replicas=[1, 2])
+    for value in RECORDS * 7:
+        assert cluster.produce("long-hole", [value]) == 0
+    cluster[1].stop()
+    segments = lambda: sorted(cluster[1].partition_dir("long-hole").glob("*.log"))
+    for segment in segments()[:-1]:
+        remove(segment)
+    wait_for_repair(cluster.start(), "long-hole")
+    assert [segment.stat().st_size >> 20 for segment in segments()] == [8, 8, 3, 0]
+
+
+@pytest.mark.loop_mount
+def test_a_repair_does_not_fill_the_disk_with_segments_that_were_removed_to_make_room(disk, make_cluster):
+    cluster = start_with_disk(make_cluster(CORELOG, CORELOG, controllers=[CORELOG]), disk)
+    segments = with_segments(cluster, "t", replicas=[1, 2], min_insync_replicas=2)
+    filler = bytes(disk.free_bytes() + 500_000)
+    cluster[1].stop()
+    for segment in segments[:-1]:
+        remove(segment)
+    (disk.path / "filler").write_bytes(filler)
+    cluster.start()
+    wait_for(lambda: "more free bytes" in str(health(cluster[1])), lambda: f"the warning: {health(cluster[1])}", 60)
+    write(cluster, "t", b"later")
+    assert read(cluster, "t")[: len(RECORDS)] == RECORDS
+    replica(cluster[1], "--accept", "t-0")
+    wait_for(lambda: not health(cluster[1])["replica_faults"], "the repair ends", 30)
+
+
+@pytest.mark.loop_mount
+def test_a_repair_gives_up_before_the_compaction_that_waits_for_it_fills_the_disk(disk, make_cluster):
+    cluster = start_with_disk(make_cluster(CORELOG, CORELOG, controllers=[CORELOG]), disk)
+    segments = with_segments(cluster, "t", replicas=[1, 2])
+    cluster[2].stop()
+    cluster[1].stop()
+    segments[1].unlink()
+    cluster[1].start()
+    wait_for(lambda: "awaiting_replica" in str(health(cluster[1])), "the repair waits", 30)
+    for _ in range(disk.free_bytes() * 2 // 3 // len(RECORDS[0])):
+        write(cluster, "t", RECORDS[0])
+    resource = {"ResourceType": 2, "ResourceName": "t", "Configs": [{"Name": "cleanup.policy", "Value": "compact"}]}
+    assert cluster.ask(44, 1, Resources=[resource])["Responses"][0]["ErrorCode"] == 0
+    wait_for(lambda: not health(cluster[1])["replica_faults"], "the repair ends", 60)
+    assert ("t-0", "records_lost") in warnings(cluster[1])
+
+
+def test_a_java_follower_passes_a_hole_that_no_replica_can_fill(make_cluster):
+    cluster = make_cluster(CORELOG, JAVA, controllers=[CORELOG]).start()
+    segments = with_segments(cluster, "t", replicas=[1])
+    cluster[1].stop()
+    remove(segments[1])
+    cluster.start().reassign("t", [1, 2])
+    cluster.wait_for_state("t", lambda state: state.isr == {1, 2}, "the follower joins")
+    assert warnings(cluster[1]) == [("t-0", "records_lost")]
 
 
 def test_a_lost_partition_directory_does_not_cost_the_last_broker_its_other_partitions(make_cluster):
@@ -421,7 +482,7 @@ def test_a_missing_segment_is_remembered_over_a_restart_before_the_rebuild(clust
         cluster[id].stop()
     remove(segments[0])
     cluster[1].start().restart()
-    assert [it["fault"] for it in health(cluster[1])["replica_faults"]] == ["damaged"]
+    assert [it["fault"] for it in health(cluster[1])["replica_faults"]] in (["damaged"], ["awaiting_replica"])
     wait_for_repair(cluster.start(), "remembered")
     assert read(cluster, "remembered") == RECORDS
 
@@ -471,6 +532,7 @@ def test_a_last_replica_serves_what_it_has(make_cluster, controller):
     assert read(cluster, "last-segment") == RECORDS[:6]
     assert read(cluster, "malformed-id") == RECORDS
     assert [it["partition"] for it in health(cluster[1])["replica_faults"]] == ["middle-segment-0"]
+    assert sorted(warnings(cluster[1])) == [("last-segment-0", "records_lost"), ("middle-segment-0", "records_lost")]
 
 
 def test_only_the_replicas_of_a_tiered_topic_are_offline(make_cluster):

@@ -95,13 +95,72 @@ def test_compaction_stops_at_an_abort_that_the_transaction_index_lacks(make_brok
 
 
 def test_a_segment_that_a_reader_misses_is_reported(make_broker):
-    node = Standalone(broker := make_broker(**ADMIN).start())
+    node = Standalone(broker := make_broker(log_initial_task_delay_ms=0, log_retention_check_interval_ms=100, **ADMIN).start())
     lost = with_segments(node, "t")[1]
     broker.stop()
     for file in lost.parent.glob(f"{lost.stem}.*"):
         file.unlink()
     assert offsets(broker.start(), "t") == [0, 2, 3]
     wait_for(lambda: warnings(broker) == [("t-0", "records_lost")], "the warning", 30)
+    broker.restart()
+    assert warnings(broker) == [("t-0", "records_lost")]
+    delete_records(node, "t", 2)
+    wait_for(lambda: not warnings(broker), "the log starts after the loss", 30)
+
+
+@pytest.mark.parametrize("damage", ["removed", "emptied"])
+def test_compaction_does_not_hide_a_lost_segment(make_broker, damage):
+    node = Standalone(broker := make_broker(log_cleaner_backoff_ms=50, **ADMIN).start())
+    lost = with_segments(node, "t")[1]
+    configure(node, "t", "min.cleanable.dirty.ratio", 1)
+    configure(node, "t", "cleanup.policy", "compact")
+    broker.stop()
+    lost.write_bytes(b"")
+    for file in lost.parent.glob(f"{lost.stem}.*") if damage == "removed" else []:
+        file.unlink()
+    broker.start()
+    configure(node, "t", "min.cleanable.dirty.ratio", 0)
+    wait_for(lambda: warnings(broker) == [("t-0", "records_lost")], "the warning", 30)
+    wait_for(lambda: offsets(broker, "t") == [3], "compaction goes on", 30)
+
+
+def test_compaction_stops_at_a_wrong_base_offset(make_broker):
+    node = Standalone(broker := make_broker(log_cleaner_backoff_ms=50, **ADMIN).start())
+    flip_bit(with_segments(node, "t")[1], 5)
+    configure(node, "t", "cleanup.policy", "compact")
+    wait_for(lambda: ("t-0", "compaction") in warnings(broker), "the warning", 30)
+    assert "wrong base offset" in str(health(broker))
+
+
+def test_readers_pass_a_closed_segment_that_ends_inside_a_batch(make_broker):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    short = with_segments(node, "t")[1]
+    broker.stop()
+    os.truncate(short, 1000)
+    broker.start()
+    assert list(read(node, "t")) == [0, 2, 3] and warnings(broker) == [("t-0", "records_lost")]
+
+
+def test_a_log_that_cannot_be_opened_is_reported(make_broker):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    with_segments(node, "t")
+    broker.stop()
+    (broker.data / "t-0/partition.metadata").write_text("garbage\n")
+    assert warnings(broker.start()) == [("t-0", "repair")]
+
+
+def test_a_round_that_apache_kafka_did_not_finish_is_no_damage(make_broker):
+    node = Standalone(broker := make_broker(log_cleaner_backoff_ms=50, **ADMIN).start())
+    merged = with_segments(node, "t")[1]
+    broker.stop()
+    for file in merged.parent.glob(f"{merged.stem}.*"):
+        file.unlink()
+    (broker.data / "cleaner-offset-checkpoint").write_text("0\n1\nt 0 1\n")
+    broker.start()
+    configure(node, "t", "min.cleanable.dirty.ratio", 0)
+    configure(node, "t", "cleanup.policy", "compact")
+    wait_for(lambda: "t 0 3" in (broker.data / "cleaner-offset-checkpoint").read_text(), "the log is compacted", 30)
+    assert not warnings(broker)
 
 
 def test_a_lost_end_is_reported_until_an_operator_accepts_it(make_broker):
@@ -111,8 +170,11 @@ def test_a_lost_end_is_reported_until_an_operator_accepts_it(make_broker):
     for file in last.parent.glob(f"{last.stem}.*"):
         file.unlink()
     assert warnings(broker.start()) == [("t-0", "records_lost")]
+    broker.restart()
+    assert warnings(broker) == [("t-0", "records_lost")]
     replica(broker, "--accept", "t-0")
     assert health(broker)["status"] == "ok"
+    broker.restart()
     for name, message in [("t-0", "no warning or fault"), ("t-1", "no replica"), ("t", "such as orders-0")]:
         assert message in replica(broker, "--accept", name, check=False).err
 

@@ -19,7 +19,7 @@ pub enum ReplicaFault {
     NeedsRebuild,
     /// The log is open, but a segment is missing or corrupt.
     Damaged,
-    /// The log lacks records that the leader lacks too. A replica that may have them does not answer.
+    /// A damaged log is online, because its repair takes long or has to wait.
     AwaitingReplica,
     /// The log has lost its end, and the controller may still take it for complete.
     Incomplete,
@@ -130,18 +130,14 @@ impl<'a> ReplicaStanding<'a> {
     }
 
     /// Another replica has all committed records. Its broker may be down.
-    fn has_complete_peer(&self) -> bool {
+    pub fn has_complete_peer(&self) -> bool {
         let mut complete = self.partition.isr.iter().chain(&self.partition.elr);
         complete.any(|id| *id != self.node && self.partition.directory_of(*id) != Uuid::LOST)
     }
 
     /// Whether to report the replica as `LOST`. A last replica stays online while its log is open.
     pub fn must_be_offline(&self, fault: Option<ReplicaFault>, is_dir_writable: bool) -> bool {
-        let gives_way = |without_leader: bool| match self.leader() {
-            Leader::Other => true,
-            Leader::This => self.has_successor,
-            Leader::None => without_leader,
-        };
+        let gives_way = self.leader() == Leader::Other || (self.leader() == Leader::This && self.has_successor);
         match fault {
             Some(
                 ReplicaFault::NoResources
@@ -151,10 +147,8 @@ impl<'a> ReplicaStanding<'a> {
                 | ReplicaFault::Incomplete
                 | ReplicaFault::Tiered,
             ) => true,
-            Some(ReplicaFault::Damaged) => gives_way(self.has_complete_peer()),
-            Some(ReplicaFault::Rebuilding | ReplicaFault::AwaitingReplica) | None => {
-                !is_dir_writable && gives_way(false)
-            }
+            Some(ReplicaFault::Damaged) => gives_way,
+            Some(ReplicaFault::Rebuilding | ReplicaFault::AwaitingReplica) | None => !is_dir_writable && gives_way,
         }
     }
 
@@ -242,9 +236,10 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_replica_waits_for_a_complete_one_and_serves_where_there_is_none() {
+    fn a_damaged_replica_serves_where_no_other_can() {
         let (waiting, last) = (partition(-1, &[], &[1, 2], &[]), partition(-1, &[], &[1, 2], &[1, 2]));
-        assert!(first(&waiting).must_be_offline(Some(Damaged), true));
+        assert!(first(&partition(1, &[1, 2], &[], &[])).must_be_offline(Some(Damaged), true));
+        assert!(!first(&waiting).must_be_offline(Some(Damaged), true));
         assert!(!first(&last).must_be_offline(Some(Damaged), true));
         assert!(first(&partition(1, &[1], &[], &[])).is_last_leader());
         assert_eq!(first(&last).next_repair(Unopened, false), Some(Repair::RestoreTopicId));

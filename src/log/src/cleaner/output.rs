@@ -43,7 +43,8 @@ impl Output {
         let open = |kind| File::open(&cleaned(&dir, base, kind), OpenMode::CreateNew);
         let opened = remove_cleaned(&dir, base)
             .and_then(|()| Ok((open(FileKind::Log)?, open(FileKind::OffsetIndex)?, open(FileKind::TimeIndex)?)));
-        let (file, offset_index, time_index) = opened.map_err(CleanError::Write)?;
+        let (file, offset_index, time_index) =
+            opened.inspect_err(|_| _ = remove_cleaned(&dir, base)).map_err(CleanError::Write)?;
         let segment = Segment::new(base, created);
         Ok(Self { dir, segment, file, offset_index, time_index, interval, aborted: Vec::new(), passing })
     }
@@ -86,7 +87,9 @@ impl Output {
     /// the last of those it replaces, for retention by time.
     pub fn finish(mut self, old: Vec<ClosedSegment>, next: Offset) -> Result<Replacement, CleanError> {
         self.segment.finish_time_index();
-        self.write_and_sync(old.last().map(|last| last.base)).map_err(CleanError::Write)?;
+        let written = self.write_and_sync(old.last().map(|last| last.base));
+        // After a crash, such leftovers would void a later swap.
+        written.inspect_err(|_| _ = remove_cleaned(&self.dir, self.segment.base)).map_err(CleanError::Write)?;
         self.segment.written.next = next;
         self.segment.synced = true;
         self.segment.txn_index = TxnIndexState::Entries(self.aborted.len() as u32);

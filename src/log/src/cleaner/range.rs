@@ -26,8 +26,8 @@ pub struct LogState {
 
 /// A segment's times, asked for only when a lag is configured.
 pub trait SegmentTimes {
-    /// The largest timestamp in the segment; when it has none, when it was last written.
-    fn largest(&self, segment: &ClosedSegment) -> io::Result<TimestampMs>;
+    /// The largest timestamp in the segment; when it has none, when it was last written. The caller compares it with `horizon`.
+    fn largest(&self, segment: &ClosedSegment, horizon: TimestampMs) -> io::Result<TimestampMs>;
     /// The largest timestamp of the segment's first batch.
     fn first(&self, segment: &ClosedSegment) -> io::Result<TimestampMs>;
 }
@@ -84,9 +84,10 @@ pub fn cleanable(
     let mut limit = log.last_stable.min(log.active_base);
     let (mut look_again, mut future_timestamp) = (None, None);
     if config.min_compaction_lag_ms > 0 {
+        let horizon = TimestampMs(now.0.saturating_sub(config.min_compaction_lag_ms));
         for segment in dirty {
-            let largest = times.largest(segment)?;
-            if largest.0 > now.0.saturating_sub(config.min_compaction_lag_ms) {
+            let largest = times.largest(segment, horizon)?;
+            if largest > horizon {
                 limit = limit.min(segment.base);
                 look_again = Some(TimestampMs(largest.0.saturating_add(config.min_compaction_lag_ms)));
                 future_timestamp = Some(largest).filter(|it| it.0.saturating_sub(now.0) > CLOCK_SKEW_MS);
@@ -149,7 +150,7 @@ mod tests {
     struct Times;
 
     impl SegmentTimes for Times {
-        fn largest(&self, segment: &ClosedSegment) -> io::Result<TimestampMs> {
+        fn largest(&self, segment: &ClosedSegment, _: TimestampMs) -> io::Result<TimestampMs> {
             Ok(TimestampMs(segment.base.0 * 10 + 1099))
         }
 

@@ -117,6 +117,8 @@ pub struct Round {
     unpacked: Vec<u8>,
     kept: Vec<u8>,
     phase: Phase,
+    /// Where the last round ended.
+    checkpoint: Offset,
     stats: RoundStats,
 }
 
@@ -131,6 +133,7 @@ impl Round {
         Self {
             phase: Phase::Mapping { left: dirty, source: None },
             expiry: Expiry::new(plan.now, plan.hold),
+            checkpoint: plan.range.first_dirty,
             plan,
             map,
             transactions: Transactions::default(),
@@ -141,6 +144,13 @@ impl Round {
             kept: Vec::new(),
             stats: RoundStats::default(),
         }
+    }
+
+    /// A round that also maps the keys of the clean part, from `offset` on.
+    pub fn mapping_from(mut plan: RoundPlan, offset: Offset) -> Self {
+        let checkpoint = plan.range.first_dirty;
+        plan.range.first_dirty = checkpoint.min(offset);
+        Self { checkpoint, ..Self::new(plan) }
     }
 
     /// What was done so far.
@@ -213,8 +223,7 @@ impl Round {
     }
 
     fn begin_cleaning(&mut self) -> Result<(), CleanError> {
-        let first_dirty = self.plan.range.first_dirty;
-        if let Some(clean) = self.plan.closed.iter().rev().find(|s| s.base < first_dirty) {
+        if let Some(clean) = self.plan.closed.iter().rev().find(|s| s.base < self.checkpoint) {
             let written = modified(&self.plan, clean.base)?;
             self.legacy_horizon = TimestampMs(written.0.saturating_sub(self.plan.config.delete_retention_ms));
         }
@@ -252,7 +261,7 @@ impl Round {
     fn finish_group(&mut self, group: Group) -> Result<Replacement, CleanError> {
         self.stats.bytes_after += u64::from(group.output.size());
         let last = group.old.last().map_or(self.plan.active_base, |s| s.base);
-        let next = self.next_base(last);
+        let next = next_base(&self.plan, last);
         group.output.finish(group.old, next)
     }
 
@@ -260,7 +269,7 @@ impl Round {
     fn clean_batches(&mut self, bytes: u64) -> Result<Option<u64>, CleanError> {
         let Some((segment, opened)) = self.current_segment() else { return Ok(None) };
         if !opened {
-            let next = self.next_base(segment.base);
+            let next = next_base(&self.plan, segment.base);
             let aborted = self.aborted_between(segment.base, next)?;
             self.transactions.add(aborted);
             let source = open_source(&self.plan, &segment)?;
@@ -319,11 +328,6 @@ impl Round {
     fn current_segment(&self) -> Option<(ClosedSegment, bool)> {
         let Phase::Cleaning { group: Some(group), .. } = &self.phase else { return None };
         group.old.get(group.at).map(|segment| (segment.clone(), group.source.is_some()))
-    }
-
-    fn next_base(&self, base: Offset) -> Offset {
-        let after = self.plan.closed.partition_point(|s| s.base <= base);
-        self.plan.closed.get(after).map_or(self.plan.active_base, |s| s.base)
     }
 
     /// The aborted transactions that overlap a range (`UnifiedLog.collectAbortedTransactions`): from the indexes of the
@@ -386,9 +390,13 @@ fn map_batch(
     Ok(true)
 }
 
+fn next_base(plan: &RoundPlan, base: Offset) -> Offset {
+    plan.closed.get(plan.closed.partition_point(|s| s.base <= base)).map_or(plan.active_base, |s| s.base)
+}
+
 fn open_source(plan: &RoundPlan, segment: &ClosedSegment) -> Result<Source, CleanError> {
     let file = File::open(&FileKind::Log.path(&plan.dir, segment.base), OpenMode::Read).map_err(CleanError::Read)?;
-    Ok(Source::new(segment.base, file, u64::from(segment.size), plan.window_bytes))
+    Ok(Source::new(segment.base..next_base(plan, segment.base), file, u64::from(segment.size), plan.window_bytes))
 }
 
 /// When a segment was last written.

@@ -7,6 +7,7 @@ use corelog_record::legacy::{LegacyEntry, is_legacy};
 use corelog_record::legacy_records::LegacyView;
 use corelog_record::{BatchHeader, BatchView};
 use corelog_ring::file::File;
+use std::ops::Range;
 
 /// One batch of a segment.
 pub enum Found<'a> {
@@ -29,6 +30,8 @@ impl Found<'_> {
 /// One segment on its way through the cleaner.
 pub struct Source {
     segment: Offset,
+    /// Those that the remaining batches may have.
+    offsets: Range<Offset>,
     file: File,
     end: u64,
     position: u64,
@@ -40,11 +43,21 @@ pub struct Source {
 }
 
 impl Source {
-    /// Reads `file`, the segment that begins at `segment`, up to `end`, about `window_bytes` at a time: more only for a
+    /// Reads `file`, the segment with `offsets`, up to `end`, about `window_bytes` at a time: more only for a
     /// batch that is larger.
-    pub fn new(segment: Offset, file: File, end: u64, window_bytes: usize) -> Self {
+    pub fn new(offsets: Range<Offset>, file: File, end: u64, window_bytes: usize) -> Self {
         let window_bytes = window_bytes.max(4096);
-        Self { segment, file, end, position: 0, window: Vec::new(), at: 0, len: 0, window_bytes }
+        Self {
+            segment: offsets.start,
+            offsets,
+            file,
+            end,
+            position: 0,
+            window: Vec::new(),
+            at: 0,
+            len: 0,
+            window_bytes,
+        }
     }
 
     /// The next batch; `None` at the end.
@@ -75,6 +88,14 @@ impl Source {
             BatchView::parse_checked(bytes).map(Found::Batch).map_err(|e| e.to_string())
         };
         let found = found.map_err(|why| broken_at(self.segment, position, &why))?;
+        if let Found::Batch(batch) = &found {
+            // No checksum covers the base offset.
+            let header = batch.header();
+            if !self.offsets.contains(&header.base_offset()) || header.next_offset() > self.offsets.end {
+                return Err(broken_at(self.segment, position, "a batch has a wrong base offset"));
+            }
+            self.offsets.start = header.next_offset();
+        }
         self.at += size;
         self.position += size as u64;
         Ok(Some(found))

@@ -2,7 +2,7 @@
 
 use super::range::SegmentTimes;
 use crate::format::files::FileKind;
-use crate::format::index::{Entry, TimeEntry, last_entry};
+use crate::reading::segment_time::{SegmentTime, indexed_time};
 use crate::removal::replace::ClosedSegment;
 use corelog_base::TimestampMs;
 use corelog_record::legacy::{LegacyEntry, is_legacy};
@@ -17,12 +17,14 @@ use std::sync::Arc;
 pub struct FileTimes(pub Arc<Path>);
 
 impl SegmentTimes for FileTimes {
-    fn largest(&self, segment: &ClosedSegment) -> io::Result<TimestampMs> {
-        let entries = (segment.time_index_bytes / TimeEntry::SIZE as u64) as u32;
-        match last_entry::<TimeEntry>(&FileKind::TimeIndex.path(&self.0, segment.base), entries, segment.base)? {
-            Some(entry) if entry.timestamp.0 >= 0 => Ok(entry.timestamp),
-            _ => fs::mtime_ms(&FileKind::Log.path(&self.0, segment.base)).map(TimestampMs),
+    fn largest(&self, segment: &ClosedSegment, horizon: TimestampMs) -> io::Result<TimestampMs> {
+        let modified = TimestampMs(fs::mtime_ms(&FileKind::Log.path(&self.0, segment.base))?);
+        let indexed = indexed_time(&self.0, segment.base).map_or(modified, |entry| entry.timestamp);
+        // No checksum covers the index, so it alone does not make a recent file old.
+        if indexed <= horizon && horizon < modified {
+            return SegmentTime::confirm(&self.0, segment.base, segment.size).map(|time| time.latest());
         }
+        Ok(indexed)
     }
 
     fn first(&self, segment: &ClosedSegment) -> io::Result<TimestampMs> {

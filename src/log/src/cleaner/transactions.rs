@@ -85,7 +85,11 @@ impl Transactions {
             Marker::Empty => (true, None),
             Marker::Abort => match self.aborted.remove(&producer) {
                 Some(Ongoing { txn, has_data: true }) => (false, Some(txn)),
-                _ => (true, None),
+                _ => {
+                    // Its entry in the index may lie before the range that was read.
+                    self.committed.remove(&producer);
+                    (true, None)
+                }
             },
             Marker::Commit => (self.committed.remove(&producer).is_none(), None),
             Marker::Other => (false, None),
@@ -188,6 +192,14 @@ mod tests {
             t.on_data(&header(5, 1, true));
             assert_eq!(t.check_marker(&header(6, 1, true), marker).is_err(), is_error, "{index:?} {marker:?}");
         }
+    }
+
+    #[test]
+    fn an_abort_before_the_indexed_range_does_not_count_against_the_next_marker() {
+        let mut t = Transactions::default();
+        t.on_data(&header(5, 1, true));
+        t.on_control(&header(6, 1, true), Marker::Abort);
+        assert_eq!(t.check_marker(&header(9, 1, true), Marker::Abort), Ok(()));
     }
 
     #[test]

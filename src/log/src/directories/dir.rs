@@ -80,6 +80,8 @@ pub struct LogDir {
     /// The broker epoch of the last clean shutdown; `None` after an unclean one.
     clean: Option<i64>,
     checkpoints: CheckpointTable,
+    /// Apache Kafka or an older release has crashed in it.
+    pub(super) had_foreign_crash: bool,
     health: DirHealth,
     /// Held while the files are written, so that an older state does not follow a newer one. Never taken by a shard.
     writing: Mutex<()>,
@@ -159,13 +161,17 @@ impl LogDir {
         if let Some(missing) = journal::replay(path, &lock).map_err(io)?.describe_missing() {
             tracing::info!(dir = %path.display(), "replayed the journal, because {missing}");
         }
-        let checkpoints = read_checkpoints(path).map_err(io)?;
+        // Those leave no copy, and neither does a restore.
+        let had_foreign_crash =
+            !fs::exists(&path.join(LogStartsCopy.name())) && !fs::exists(&path.join(CLEAN_SHUTDOWN));
+        let checkpoints = read_checkpoints(path, had_foreign_crash).map_err(io)?;
         let clean = take_clean_shutdown(path).map_err(io)?;
         Ok(Self {
             path: path.to_owned(),
             meta,
             clean,
             checkpoints,
+            had_foreign_crash,
             health: DirHealth::default(),
             writing: Mutex::default(),
             cordoned: AtomicBool::new(false),
@@ -382,7 +388,7 @@ impl LogDir {
     }
 }
 
-fn read_checkpoints(dir: &Path) -> io::Result<CheckpointTable> {
+fn read_checkpoints(dir: &Path, had_foreign_crash: bool) -> io::Result<CheckpointTable> {
     let mut table = CheckpointTable::new();
     for file in CheckpointFile::ALL {
         table.load(file, &OffsetCheckpoint::read(dir, file.name())?);
@@ -391,8 +397,7 @@ fn read_checkpoints(dir: &Path) -> io::Result<CheckpointTable> {
             table.mark_changed(file);
         }
     }
-    // Apache Kafka, an older release or a restore leaves no copy.
-    if !fs::exists(&dir.join(LogStartsCopy.name())) && !fs::exists(&dir.join(CLEAN_SHUTDOWN)) {
+    if had_foreign_crash {
         table.load(LogStartsCopy, &OffsetCheckpoint::read(dir, LogStarts.name())?);
     }
     Ok(table)

@@ -9,7 +9,7 @@ use crate::format::files::{
 };
 use crate::journal::Marker;
 use crate::recovery::found::start_after_deletion;
-use crate::recovery::loss::{Expected, confirmed_log_start, find_lost_compacted_segments, has_emptied_topic_id};
+use crate::recovery::loss::{Expected, Loss, confirmed_log_start, find_lost_compacted_segments, has_emptied_topic_id};
 use crate::recovery::progress::Progress;
 use crate::recovery::recover::{Recovery, UnrecoveredLog};
 use crate::removal::stray::{Cause, set_aside_log};
@@ -225,11 +225,11 @@ impl LogDirs {
     }
 
     /// Whether a directory without an id is that of the partition nevertheless: it lies where the metadata of this start
-    /// says, after a stop that was not clean, and what is lost is what only a flush would have kept. No topic that was
-    /// deleted can have left it: its directories are renamed, durably, before another of its name may come.
+    /// says, and the file is there but empty. No deleted topic can have left it: its directories are renamed, durably,
+    /// before another of its name may come.
     fn is_lost_id(dir: &LogDir, path: &Path, wanted: &Wanted) -> io::Result<bool> {
         let assigned = dir.meta().directory_id == Some(wanted.directory);
-        Ok(assigned && !dir.was_clean() && is_partition_metadata_lost(path)?)
+        Ok(assigned && is_partition_metadata_lost(path)?)
     }
 
     /// Looks into the directory of a partition, or creates it.
@@ -265,13 +265,16 @@ impl LogDirs {
         if at_start && log.topic_id().is_none() && Self::is_lost_id(dir, &path, wanted)? {
             tracing::warn!(
                 topic = %wanted.name.topic, partition = %wanted.name, dir = %path.display(),
-                "{PARTITION_METADATA} is empty after an unclean shutdown; rewriting it"
+                "{PARTITION_METADATA} is empty; rewriting it"
             );
             restore_partition_metadata(&path, wanted.id.topic_id)?;
         } else if log.topic_id() != Some(wanted.id.topic_id) {
             // A directory without id and data is one whose creation was interrupted.
             if log.topic_id().is_some() || !log.is_blank() {
                 set_aside(dir, &path, &wanted.name, log.topic_id())?;
+                if at_start && log.topic_id().is_none() && known.end_reached() > Offset::ZERO {
+                    self.note_loss(wanted.id, Loss::All);
+                }
                 known = dir.checkpoint(&wanted.name);
                 log = UnrecoveredLog::open(path.clone(), wanted.name.clone(), wanted.config.clone())?;
             }
@@ -292,11 +295,12 @@ impl LogDirs {
         let bytes_to_check = log.bytes_to_check(recovery);
         log.cleaned = dir.cleaned(&wanted.name);
         find_lost_compacted_segments(&mut log)?;
-        let expected = Expected::of(&path, &log.found, &known, dir.was_clean(), &wanted.config);
+        let expected = Expected::of(&path, &log.found, &known, dir.was_clean(), wanted);
         log.is_only_copy = !wanted.is_replicated;
         if self.marks_damage.load(Ordering::Relaxed) {
             log.can_be_repaired = true;
-            log.is_contiguous_after_recovery_point = dir.has_recovery_point(&wanted.name);
+            log.is_contiguous_after_recovery_point =
+                dir.has_recovery_point(&wanted.name) && !(dir.had_foreign_crash && wanted.config.compact);
             expected.hold_missing_segments(&path, &mut log.found, known.log_start)?;
         }
         Ok(Prepared { id: wanted.id, log, recovery, bytes_to_check, expected, health: dir.health().clone() })

@@ -242,6 +242,7 @@ impl Log {
             limit,
             from_tail: floor(from),
             upto_tail: floor(upto),
+            skips_torn_end: false,
         }))
     }
 
@@ -340,14 +341,21 @@ pub struct ReadLookup {
     limit: Option<(u32, Offset)>,
     from_tail: Option<OffsetEntry>,
     upto_tail: Option<OffsetEntry>,
+    skips_torn_end: bool,
 }
 
 impl ReadLookup {
+    /// With `skips`, a closed segment that ends inside a batch is left for the next one, as in Apache Kafka.
+    pub fn skipping_torn_end(self, skips: bool) -> Self {
+        Self { skips_torn_end: skips, ..self }
+    }
+
     /// Finds the range.
     pub async fn run(mut self) -> Result<ReadPlan, ReadError> {
         let segments = std::mem::take(&mut self.segments);
+        let skippable = if self.skips_torn_end { segments.len().saturating_sub(1) } else { 0 };
         for (i, mut view) in segments.into_iter().enumerate() {
-            if let Some(first) = self.first {
+            if let Some(first) = self.first.filter(|_| !self.skips_torn_end) {
                 return self.plan(view, first, true).await;
             }
             // Compaction may have taken everything from `from` on out of its segment: the next one answers then.
@@ -356,6 +364,9 @@ impl ReadLookup {
                 _ => view.floor(self.from, if i == 0 { self.from_tail } else { None }).await?,
             };
             let Some(first) = view.walk_to(start, self.from).await? else { continue };
+            if i < skippable && first.position.saturating_add(first.size) > view.size {
+                continue;
+            }
             if first.base >= self.upto {
                 break;
             }

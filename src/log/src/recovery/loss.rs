@@ -1,9 +1,8 @@
 //! Evidence that a log has lost records which were on the device, as after a mistaken `rm` or a file system repair.
 
-use crate::config::LogConfig;
 use crate::core::Log;
 use crate::directories::dir::{CheckpointEntry, LogDir};
-use crate::directories::dirs::{LogDirs, locked};
+use crate::directories::dirs::{LogDirs, Wanted, locked};
 use crate::format::epochs::Epochs;
 use crate::format::files::{
     FileKind, LEADER_EPOCH_CHECKPOINT, is_partition_metadata_lost, read_partition_metadata, restore_partition_metadata,
@@ -61,7 +60,8 @@ pub(crate) struct Expected {
 impl Expected {
     /// After an unclean shutdown a shorter log is normal. So is a later start than the checkpoint's, if segments were being
     /// deleted or the log was just emptied. Blocking.
-    pub(crate) fn of(path: &Path, found: &Found, known: &CheckpointEntry, was_clean: bool, config: &LogConfig) -> Self {
+    pub(crate) fn of(path: &Path, found: &Found, known: &CheckpointEntry, was_clean: bool, wanted: &Wanted) -> Self {
+        let config = &wanted.config;
         let first = found.segments.keys().next().copied().unwrap_or_default();
         let orphan = found.lost_segments.range(known.log_start..).next().copied();
         let is_empty = found.segments.values().all(|segment| segment.size == 0);
@@ -88,9 +88,13 @@ impl Expected {
         let lacks_start =
             first > known.log_start && knows_start() && (known.log_start > Offset::ZERO || began_earlier());
         // A clean shutdown names the end in two checkpoints and a producer snapshot, so two of them outweigh the third.
-        let agreed = found.snapshots.last().copied().filter(|it| *it == known.high_watermark.min(known.recovery_point));
+        let flushed = known.high_watermark.min(known.recovery_point);
+        let agreed = found.snapshots.last().copied().filter(|it| *it == flushed);
+        let indexed = found.lost_segments.last().map_or(Offset::ZERO, |base| base.plus(1));
+        // A follower may have truncated its log since the checkpoints.
+        let end_after_crash = if wanted.is_replicated { Offset::ZERO } else { flushed.max(indexed) };
         Self {
-            end: if was_clean { agreed.unwrap_or(known.end_reached()) } else { Offset::ZERO },
+            end: if was_clean { agreed.unwrap_or(known.end_reached()) } else { end_after_crash },
             missing_segment: lacks_start.then_some(known.log_start).or(orphan),
             is_marked: found.has_damage_marker,
         }
@@ -159,7 +163,7 @@ pub(crate) fn find_lost_compacted_segments(log: &mut UnrecoveredLog) -> io::Resu
     if *cleaned > Some(gaps.compacted_before) {
         return Ok(());
     }
-    for &base in gaps.segments.iter().filter(|base| !found.deleted_segments.contains_key(base)) {
+    for &(base, _) in gaps.segments.iter().filter(|(base, _)| !found.deleted_segments.contains_key(base)) {
         if let Some((&previous, _)) = found.segments.range(..=base).next_back().filter(|(it, _)| **it < base)
             && found.segments.range(base..).next().is_some()
             && next_offset_of(&FileKind::Log.path(dir, previous), previous)? <= base

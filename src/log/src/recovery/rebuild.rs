@@ -97,13 +97,17 @@ pub(crate) fn lacks_end(dir: &Path, base: Offset, found: &FoundSegment) -> io::R
     let (_, offset, time) = last_entries(dir, base, found)?;
     let begin = offset.map_or(0, |it| u64::from(it.position)).min(found.size);
     let file = File::open(&FileKind::Log.path(dir, base), OpenMode::Read)?;
-    let (mut scanner, mut end) = (Scanner::new(file, begin, found.size, false), base);
-    while let Some(batch) = scanner.next()? {
-        let Ok(batch) = batch else { return Ok(true) };
-        end = batch.meta.last.plus(1);
-    }
-    // Apache Kafka preallocates indexes with zeros.
-    Ok(time.is_some_and(|it| it.timestamp.0 > 0 && it.offset >= end))
+    let lacks_end_from = |begin| {
+        let (mut scanner, mut end) = (Scanner::new(file.clone(), begin, found.size, false), base);
+        while let Some(batch) = scanner.next()? {
+            let Ok(batch) = batch else { return Ok(true) };
+            end = batch.meta.last.plus(1);
+        }
+        // Apache Kafka preallocates indexes with zeros.
+        io::Result::Ok(time.is_some_and(|it| it.timestamp.0 > 0 && it.offset >= end))
+    };
+    // The offset index may be wrong.
+    Ok(lacks_end_from(begin)? && (begin == 0 || lacks_end_from(0)?))
 }
 
 /// The numbers of entries in the offset index and the time index, and the last of each.

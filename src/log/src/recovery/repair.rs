@@ -4,12 +4,17 @@
 //! A *hole* is the offsets of damaged bytes, or those missing at the segment's end. A gap between two adjacent intact batches is
 //! none: compaction left it, or an earlier repair that found those records on no replica.
 
+use super::loss::create_placeholder;
+use super::rebuild::replay_producers;
+use super::segments::closed_segment;
 use super::txn_rebuild;
+use crate::appending::append::replay_producer;
 use crate::cleaner::output::Output;
 use crate::core::Log;
 use crate::format::epochs::Epochs;
 use crate::format::files::{FileKind, offsets_of};
 use crate::format::intact::IntactBatches;
+use crate::format::snapshot;
 use crate::reading::walk::place_of;
 use crate::removal::replace::{ClosedSegment, Replacement, remove_cleaned};
 use crate::removal::stray::Remover;
@@ -27,6 +32,10 @@ use std::sync::Arc;
 
 /// What one step reads.
 const STEP_BYTES: u64 = 4 << 20;
+/// A new segment ends after `segment.bytes`, within these limits.
+const FULL_BYTES: (u32, u32) = (8 << 20, 1 << 30);
+/// A repair that adds records leaves a tenth of the disk free, or so many bytes: an operator may have deleted them to make room.
+const RESERVE_BYTES_MAX: u64 = 4 << 30;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hole {
@@ -50,6 +59,7 @@ pub struct SegmentRepair {
     offsets: Range<Offset>,
     epochs: Epochs,
     index_interval_bytes: u32,
+    full_bytes: u32,
     batches: Option<IntactBatches>,
     /// The end of the last intact batch that the survey has seen, as position and offset.
     surveyed: (u64, Offset),
@@ -87,6 +97,7 @@ impl Log {
             offsets: segment.base.max(self.start)..end,
             epochs: self.epochs.clone(),
             index_interval_bytes: self.config.index_interval_bytes,
+            full_bytes: self.config.segment_bytes.clamp(FULL_BYTES.0, FULL_BYTES.1),
             batches: None,
             surveyed: (0, segment.base),
             holes: Vec::new(),
@@ -96,6 +107,17 @@ impl Log {
             copied: 0,
             unfilled: Vec::new(),
             segment,
+        }
+    }
+
+    /// Does nothing if retention has passed it meanwhile.
+    pub fn add_placeholder(&mut self, Placeholder(segment): Placeholder) {
+        let at = self.segments.partition_point(|it| it.base < segment.base);
+        if at > 0 && self.segments.get(at).is_some_and(|next| next.base > segment.base) {
+            self.segments[at - 1].written.next = self.segments[at - 1].written.next.min(segment.base);
+            self.segments.insert(at, segment);
+            self.generation += 1;
+            self.hints.clear();
         }
     }
 
@@ -120,6 +142,9 @@ impl Log {
 }
 
 pub struct EarlierSegments(Vec<Segment>);
+
+/// An empty segment whose file exists.
+pub struct Placeholder(Segment);
 
 impl SegmentRepair {
     /// The offset after the segment.
@@ -172,6 +197,35 @@ impl SegmentRepair {
     /// The free bytes that the disk lacks for the new segment, which has to leave room for the other logs.
     pub fn missing_room(&mut self) -> io::Result<u64> {
         Ok((u64::from(self.segment.written.size) / 3 * 4).saturating_sub(fs::free_and_total_bytes(&self.dir)?.0))
+    }
+
+    /// The free bytes that the disk lacks for `growth` bytes that the old segment did not have. A little always fits.
+    pub fn missing_room_to_grow(&self, growth: u64) -> io::Result<u64> {
+        let (free, total) = fs::free_and_total_bytes(&self.dir)?;
+        let reserve = RESERVE_BYTES_MAX.min(total / 10);
+        // The old copy of these goes at the end.
+        Ok(if growth < reserve / 100 { 0 } else { reserve.saturating_sub(free + self.copied) })
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.output.as_ref().is_some_and(|(output, _)| output.size() >= self.full_bytes)
+    }
+
+    /// Leaves the rest of the last hole, from `end` on, to a segment of its own.
+    pub fn end_at(&mut self, end: Offset, EarlierSegments(earlier): &EarlierSegments) -> io::Result<Placeholder> {
+        let (output, base) = self.output.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        let mut producers = replay_producers(&self.dir, earlier, &offsets_of(&self.dir, FileKind::Snapshot)?, *base)?;
+        let mut scanner = output.scan();
+        while let Some(Ok(batch)) = scanner.next()? {
+            replay_producer(&mut producers, &batch);
+        }
+        // The next segment's transaction index is built from it.
+        fs::write_atomic(&FileKind::Snapshot.path(&self.dir, end), &snapshot::encode(&producers))?;
+        let created = self.segment.written.created;
+        let mtime_ms = fs::mtime_ms(&FileKind::Log.path(&self.dir, self.end())).unwrap_or(created.0);
+        let found = create_placeholder(&self.dir, end, mtime_ms)?;
+        self.offsets.end = end;
+        Ok(Placeholder(closed_segment(end, &found, end)))
     }
 
     /// One step of the search for holes. True at its end.
@@ -313,7 +367,8 @@ impl SegmentRepair {
         // The old entries know of batches that may be gone.
         let mut aborted = txn_rebuild::read_or_empty(&self.dir, self.segment.base)?;
         aborted.extend(txn_rebuild::aborted_in(output.scan(), &self.dir, earlier, &snapshots, base)?);
-        aborted.sort_by_key(|txn| (txn.last, txn.first));
+        // Without a commit marker that is lost, the next abort would seem to begin too early.
+        aborted.sort_by_key(|txn| (txn.last, self.unfilled.is_empty().then_some(txn.first)));
         aborted.dedup_by_key(|txn| txn.last);
         aborted.into_iter().for_each(|txn| output.aborted(txn));
         let mut kept = Remover::new(&self.dir, &self.partition, Disposal::Keep(Cause::Damage));

@@ -62,8 +62,10 @@ pub(super) fn load_segments(
     while let Some((base, found)) = loader.rest.pop_first() {
         let is_compacted = log.config.compact || log.cleaned > Some(base);
         // Checked here, because to a reader a truncated segment looks compacted.
-        let is_short =
-            is_compacted && log.can_be_repaired && loader.next_base().is_some() && lacks_end(&log.dir, base, &found)?;
+        let is_short = is_compacted
+            && (log.can_be_repaired || log.is_only_copy)
+            && loader.next_base().is_some()
+            && (loader.has_shrunk(base, &found) || lacks_end(&log.dir, base, &found)?);
         if !is_short && let Some(segment) = loader.trusted(base, &found, epochs, now)? {
             last_gap_after = None;
             segments.push_back(segment);
@@ -75,7 +77,9 @@ pub(super) fn load_segments(
         let disposal = checked.cut.as_ref().map(|cut| loader.prepare_cut(&checked, cut)).transpose()?;
         let end = checked.segment.written.next;
         let has_gap = loader.next_base().is_some_and(|next| next > end && Some(next) != loader.last_overflow);
-        let is_gap_flushed = has_gap && !recovery.is_unflushed(loader.next_base());
+        // The recovery point may be lost.
+        let is_gap_known = log.is_only_copy && loader.next_base().is_some_and(|next| log.gaps.is_lost(&(end..next)));
+        let is_gap_flushed = has_gap && (is_gap_known || !recovery.is_unflushed(loader.next_base()));
         let is_hole = is_gap_flushed && (is_short || checked.cut.is_some());
         // The cut and the new indexes remove the evidence of the hole, so it is recorded first.
         if is_hole && log.can_be_repaired {
@@ -104,7 +108,7 @@ pub(super) fn load_segments(
         }
     }
     // Other replicas can tell whether records are missing there.
-    has_hole |= has_doubtful_gap && log.can_be_repaired;
+    has_hole |= has_doubtful_gap && log.can_be_repaired && !log.is_only_copy;
     // Compaction keeps the last offset. No follower could reach the end of a log that ends in a gap, and so none could join the ISR.
     let later = segments.drain(gap_after.or(last_gap_after).unwrap_or(segments.len())..).map(|segment| segment.base);
     let later = Vec::from_iter(later.chain(loader.rest.keys().copied()));
@@ -121,6 +125,13 @@ pub(super) fn load_segments(
 impl Loader<'_> {
     fn next_base(&self) -> Option<Offset> {
         self.rest.keys().next().copied()
+    }
+
+    /// Whether a closed segment is smaller than the last compaction left it.
+    fn has_shrunk(&self, base: Offset, found: &FoundSegment) -> bool {
+        let UnrecoveredLog { gaps, cleaned, .. } = self.log;
+        let listed = gaps.segments.binary_search_by_key(&base, |(base, _)| *base).map_or(0, |at| gaps.segments[at].1);
+        found.size < listed && *cleaned <= Some(gaps.compacted_before)
     }
 
     /// For a gap before the next segment, after the recovery point. Apache Kafka and older releases also compact there.
@@ -296,7 +307,7 @@ fn index_files_sound(found: &FoundSegment) -> bool {
 }
 
 /// A segment that nothing is appended to any more, taken as it is.
-fn closed_segment(base: Offset, found: &FoundSegment, next: Offset) -> Segment {
+pub(super) fn closed_segment(base: Offset, found: &FoundSegment, next: Offset) -> Segment {
     let mut segment = Segment::new(base, TimestampMs(found.mtime_ms));
     let entries = ((found.offset_index.unwrap_or(0) / 8) as u32, (found.time_index.unwrap_or(0) / 12) as u32);
     segment.txn_index = match found.txn_index {

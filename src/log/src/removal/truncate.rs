@@ -225,7 +225,12 @@ impl Log {
 
     /// For a log that has become empty.
     fn forget_gaps(&mut self) -> io::Result<()> {
-        self.gaps.take().map_or(Ok(()), |_| disk::delete_auxiliary(&self.dir.join(GAPS_FILE)))
+        let Some(old) = self.gaps.take() else { return Ok(()) };
+        disk::delete_auxiliary(&self.dir.join(GAPS_FILE))?;
+        self.gaps = old.only_unaccepted_loss().shared();
+        // After a failure the warning lasts until a restart.
+        self.gaps.iter().for_each(|gaps| _ = gaps.write(&self.dir));
+        Ok(())
     }
 
     fn after_truncation(&mut self) {

@@ -93,6 +93,7 @@ fn restarted(dir: &Path, wanted: &Wanted, is_clean: bool, damage: impl FnOnce())
         log.roll(now());
         append(&mut log, batch(5, 100, 0));
     }
+    flush(&mut log);
     before.close_all(vec![(log, Offset(15))], 1);
     before.dirs()[0].write_checkpoints().unwrap();
     if is_clean {
@@ -156,7 +157,7 @@ fn a_compacted_segment_that_is_gone_with_its_indexes_is_damage_unless_another_pr
         let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { compact: true, ..LogConfig::default() });
         let (_, loss) = restarted(dir.path(), &Wanted { config: config.into(), ..wanted(0) }, true, || {
             let (path, mut gaps) = (dir.path().join("t-0"), GapHistory::default());
-            (gaps.compacted_before, gaps.segments) = (Offset(10), vec![Offset::ZERO, Offset(listed)]);
+            (gaps.compacted_before, gaps.segments) = (Offset(10), vec![(Offset::ZERO, 0), (Offset(listed), 0)]);
             gaps.write(&path).unwrap();
             fs::write(dir.path().join(CLEANED), format!("0\n1\nt 0 {cleaned}\n")).unwrap();
             SEGMENT_FILES.iter().for_each(|kind| _ = fs::remove_file(kind.path(&path, Offset(5))));
@@ -228,4 +229,62 @@ fn lookups_go_on_when_the_indexes_of_a_segment_have_vanished() {
     assert_eq!(look(log.max_timestamp()).map(|found| found.offset), Some(Offset(4)));
     assert_eq!(read(&mut log, 3, 1, 6, true).unwrap()[..8], 3i64.to_be_bytes());
     assert!(log.has_suspects());
+}
+
+#[test]
+fn the_only_replica_misses_flushed_records_also_after_a_crash() {
+    let dir = tempfile::tempdir().unwrap();
+    let damage = || fs::remove_file(FileKind::Log.path(&dir.path().join("t-0"), Offset(10))).unwrap();
+    let (_, loss) = restarted(dir.path(), &Wanted { is_replicated: false, ..wanted(0) }, false, damage);
+    assert_eq!(loss, Some(Loss::End(Offset(15))));
+}
+
+#[test]
+fn a_gap_after_the_recovery_point_ends_a_compacted_log_only_after_a_crash_of_this_release() {
+    for (is_foreign, end) in [(true, 15), (false, 5)] {
+        let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { compact: true, ..LogConfig::default() });
+        let (log, _) = restarted(dir.path(), &Wanted { config: config.into(), ..wanted(0) }, false, || {
+            SEGMENT_FILES.iter().for_each(|kind| _ = fs::remove_file(kind.path(&dir.path().join("t-0"), Offset(5))));
+            fs::write(dir.path().join(RECOVERY_POINTS), "0\n1\nt 0 0\n").unwrap();
+            if is_foreign {
+                fs::remove_file(dir.path().join(LOG_STARTS_COPY)).unwrap();
+            }
+        });
+        assert_eq!(log.end_offset(), Offset(end));
+    }
+}
+
+#[test]
+fn a_wrong_time_index_does_not_end_the_compaction_lag() {
+    use crate::cleaner::{FileTimes, range::SegmentTimes};
+    let dir = tempfile::tempdir().unwrap();
+    let log = filled(dir.path());
+    fs::write(FileKind::TimeIndex.path(log.dir(), Offset::ZERO), [0; 12]).unwrap();
+    let largest = FileTimes(log.shared_dir()).largest(&log.closed_segments()[0], TimestampMs(1));
+    assert_eq!(largest.unwrap(), TimestampMs(NOW_MS));
+}
+
+#[test]
+fn a_compacted_segment_that_cannot_be_finished_leaves_no_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = filled(dir.path());
+    let output =
+        crate::cleaner::output::Output::create(log.shared_dir(), Offset::ZERO, 4096, now().wall, false).unwrap();
+    fs::remove_file(FileKind::Log.path(log.dir(), Offset::ZERO)).unwrap();
+    assert!(output.finish(log.closed_segments()[..1].into(), Offset(10)).is_err());
+    assert!(fs::read_dir(log.dir()).unwrap().all(|it| !it.unwrap().path().to_string_lossy().ends_with(".cleaned")));
+}
+
+#[test]
+fn a_compacted_segment_that_is_emptied_with_its_indexes_is_damage() {
+    for (listed_size, expected) in [(500, Some(Loss::Hole)), (0, None)] {
+        let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { compact: true, ..LogConfig::default() });
+        let (_, loss) = restarted(dir.path(), &Wanted { config: config.into(), ..wanted(0) }, true, || {
+            let (path, mut gaps) = (dir.path().join("t-0"), GapHistory::default());
+            (gaps.compacted_before, gaps.segments) = (Offset(10), vec![(Offset(5), listed_size)]);
+            gaps.write(&path).unwrap();
+            SEGMENT_FILES.iter().for_each(|kind| fs::write(kind.path(&path, Offset(5)), "").unwrap());
+        });
+        assert_eq!(loss, expected);
+    }
 }

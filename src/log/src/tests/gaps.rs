@@ -61,6 +61,7 @@ fn a_repair_reports_a_source_that_is_compacted_too_differently() {
             may_add_records: true,
             has_transactions,
             is_filtered: false,
+            may_source_differ: false,
         };
         let mut gaps = GapHistory::default();
         gaps.note_fill(&fill, own, Offset::ZERO);
@@ -98,8 +99,10 @@ fn the_file_is_read_as_written_or_counts_as_a_difference() {
         let (mut gaps, mut offset) = (GapHistory::default(), || Offset(random.random_range(0..i64::MAX)));
         gaps.note_compaction(offset(), offset());
         gaps.note_lost(offset()..offset());
-        (gaps.held_bytes, gaps.segments) = (offset().0 as u64, vec![offset(); offset().0 as usize % 3]);
+        (gaps.held_bytes, gaps.segments) = (offset().0 as u64, vec![(offset(), 7); offset().0 as usize % 3]);
         (gaps.source_compacted_before, gaps.may_differ) = (offset(), random.random());
+        (gaps.unconfirmed_from, gaps.unaccepted_loss_before) =
+            (gaps.segments.first().map(|it| it.0), gaps.compacted_before);
         let read = |bytes: &[u8]| {
             std::fs::write(dir.path().join(GAPS_FILE), bytes).and_then(|()| GapHistory::read(dir.path())).unwrap()
         };
@@ -108,5 +111,33 @@ fn the_file_is_read_as_written_or_counts_as_a_difference() {
         assert_eq!((read(&bytes), read(&bytes[..at])), (gaps, unknown.clone()), "seed {seed}");
         bytes[at] ^= 1 << random.random_range(0..8);
         assert_eq!(read(&bytes), unknown, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_file_of_version_0_is_read() {
+    let (dir, body) = (tempfile::tempdir().unwrap(), "0\n50 7 0 0 0 9\n2 0 20\n3 5\n");
+    std::fs::write(dir.path().join(GAPS_FILE), format!("{:08x}\n{body}", crc32c::crc32c(body.as_bytes()))).unwrap();
+    let gaps = GapHistory::read(dir.path()).unwrap();
+    assert_eq!((gaps.compacted_before, gaps.may_differ, gaps.held_bytes), (Offset(50), false, 9));
+    assert!(gaps.is_lost(&(Offset(3)..Offset(5))));
+}
+
+#[test]
+fn a_source_that_may_have_missed_a_tombstone_inside_the_hole_passes_on_its_warning() {
+    for may_source_differ in [false, true] {
+        let fill = Fill {
+            offsets: Offset(0)..Offset(20),
+            source: Compaction::default(),
+            has_gap: false,
+            may_add_records: true,
+            has_transactions: false,
+            is_filtered: false,
+            may_source_differ,
+        };
+        let mut gaps = GapHistory::default();
+        gaps.note_compaction(Offset(20), Offset(7));
+        gaps.note_fill(&fill, gaps.compaction(None), Offset::ZERO);
+        assert_eq!(gaps.may_differ, may_source_differ);
     }
 }

@@ -69,12 +69,12 @@ fn a_topic_that_comes_later_finds_nothing_of_a_deleted_one() {
 }
 
 #[test]
-fn a_clean_stop_flushes_it_so_an_empty_one_is_not_believed() {
+fn an_emptied_id_costs_no_records_after_a_clean_stop() {
     let dir = tempfile::tempdir().unwrap();
     cut(dir.path());
     dirs(&[dir.path()]).dirs()[0].write_clean_shutdown(1).unwrap();
     let log = start(&dirs(&[dir.path()]), vec![assigned(HERE)]).unwrap();
-    assert_eq!((log.end_offset(), strays(dir.path())), (Offset(0), 1));
+    assert_eq!((log.end_offset(), strays(dir.path())), (Offset(3), 0));
 }
 
 #[test]

@@ -21,7 +21,7 @@ impl Partition {
             start: state.log.start_offset(),
             end: state.log.written_offset(),
             last_stable: state.last_stable_offset(),
-            cleaned: cleaned.min(state.log.gaps().unconfirmed_from.or(cleaned)),
+            cleaned,
         }
     }
 

@@ -5,7 +5,7 @@ use super::{Partition, Reader};
 use bytes::Bytes;
 use corelog_base::local::Event;
 use corelog_base::{Offset, TopicIdPartition};
-use corelog_log::{Read, ReadError, ReadPlan};
+use corelog_log::{Log, Read, ReadError, ReadPlan};
 use corelog_record::legacy::{LegacyEntry, is_legacy};
 use corelog_record::{BatchError, BatchView, HEADER_LEN};
 use corelog_ring::errno;
@@ -17,6 +17,8 @@ use std::rc::Rc;
 
 /// One step of a verification reads so much, or one larger batch.
 const VERIFY_BYTES: u32 = 1 << 20;
+/// Compaction can replace a segment during a read.
+const READ_ATTEMPTS_MAX: usize = 8;
 
 /// The logs of one core that may be damaged, in the order of their turns. A log has at most one single offset and one
 /// longer range in it.
@@ -65,7 +67,7 @@ pub enum Verdict {
     Intact(Offset),
     /// Records are missing between two segments that do not look compacted. The next segment begins at this offset.
     Gap(Offset),
-    /// The same, but the next segment has gaps too.
+    /// The same, but compaction may have removed them.
     Compacted,
     /// With the reason.
     Damaged(String),
@@ -102,6 +104,8 @@ impl Integrity {
 #[derive(Default)]
 pub(super) struct IntegrityState {
     gaps: Cell<Gaps>,
+    /// A repair has found the segments outside these offsets whole.
+    unrepaired: RefCell<Option<Box<Range<Offset>>>>,
     /// Since the last period began.
     lowest_read: Cell<Option<Offset>>,
     /// That of the period before, and in how many periods in a row it was the same.
@@ -123,6 +127,20 @@ impl Partition {
     /// True where missing offsets in this log may be records that another replica still has.
     pub fn refuses_gaps(&self) -> bool {
         matches!(self.integrity.state.gaps.get(), Gaps::Refused | Gaps::RefusedToFollowers)
+    }
+
+    /// Whether the operator knows that records from `offset` on are lost, and no repair will bring them back.
+    pub(super) fn is_loss_reported(&self, offset: Offset) -> bool {
+        !self.refuses_gaps() && self.with_log(|log| offset < log.gaps().unaccepted_loss_before)
+    }
+
+    pub fn accepts_gaps(&self) -> bool {
+        self.integrity.state.gaps.get() == Gaps::Accepted
+    }
+
+    /// `None` if the damage may be anywhere.
+    pub fn set_unrepaired(&self, offsets: Option<Range<Offset>>) {
+        self.integrity.state.unrepaired.replace(offsets.map(Box::new));
     }
 
     pub fn set_gaps(&self, gaps: Gaps) {
@@ -160,15 +178,46 @@ impl Partition {
 
     /// True where a read from `offset` would skip the end of a segment, which compaction does not explain.
     fn is_unexplained_gap(&self, offset: Offset, plan: &ReadPlan) -> bool {
+        let unrepaired = &self.integrity.state.unrepaired;
+        let may_be_hole = || unrepaired.borrow().as_ref().is_none_or(|it| it.start < plan.segment && offset < it.end);
         plan.segment > offset
-            && self.integrity.state.gaps.get() != Gaps::Accepted
-            && self.with_log(|log| log.is_damaged() || !log.gaps().explains(offset..plan.segment))
+            && !self.accepts_gaps()
+            && self.with_log(|log| (log.is_damaged() && may_be_hole()) || !log.gaps().explains(offset..plan.segment))
+    }
+
+    /// Whether Apache Kafka or an older release may have compacted away the end of the segment with `offset`. Their checkpoint
+    /// follows only at the end of a round, and operators delete it.
+    async fn may_be_compacted(&self, offset: Offset) -> Result<bool, ReadError> {
+        let (is_compact, is_foreign, compacted_before, base) = self.with_log(|log| {
+            let base = log.segment_sizes().map(|(base, _)| base).take_while(|base| *base <= offset).last();
+            (log.config().compact, log.gaps().unconfirmed_from.is_some(), log.gaps().compacted_before, base)
+        });
+        if !is_compact || (!is_foreign && compacted_before > Offset::ZERO) {
+            return Ok(false);
+        }
+        // A member that finds no traces can ask the other replicas.
+        if is_foreign && !self.refuses_gaps() {
+            return Ok(true);
+        }
+        let from = base.unwrap_or(offset).max(self.start_offset());
+        let (plan, bytes) = self.read_bytes(from).await?;
+        Ok(compacted_before <= from && plan.segment <= from && lacks_records(&bytes, from))
+    }
+
+    /// Whether a repair may still bring back the abort marker of a record at `offset`.
+    fn may_lack_abort(&self, offset: Offset) -> bool {
+        let state = &self.integrity.state;
+        let end = |log: &Log| state.unrepaired.borrow().as_ref().map_or(log.active_base(), |it| it.end);
+        let has_transactions = |log: &Log| log.producers().iter().any(|(_, it)| it.coordinator_epoch >= 0);
+        self.with_log(|log| {
+            log.is_damaged() && state.gaps.get() == Gaps::Refused && offset < end(log) && has_transactions(log)
+        })
     }
 
     /// Has such a gap verified. True if `reader` must not pass it.
     pub(super) fn stops_at_gap(&self, offset: Offset, plan: &ReadPlan, reader: Reader) -> bool {
         if !self.is_unexplained_gap(offset, plan) {
-            return false;
+            return reader == Reader::CommittedConsumer && self.may_lack_abort(offset);
         }
         self.suspect(offset..offset.plus(1));
         if matches!(reader, Reader::Replica { .. }) {
@@ -180,8 +229,19 @@ impl Partition {
 
     /// For another replica's repair, whatever the role of this one: records that begin with the first intact batch from
     /// `offset` on. They are empty if there is none. Also says whether damage may have left a gap before or between them.
-    pub async fn read_intact(&self, mut offset: Offset) -> Result<(Bytes, bool), ReadError> {
-        let (generation, mut is_doubtful) = (self.settled_generation().await, false);
+    pub async fn read_intact(&self, offset: Offset) -> Result<(Bytes, bool), ReadError> {
+        for _ in 0..READ_ATTEMPTS_MAX {
+            let generation = self.settled_generation().await;
+            let read = self.find_intact(offset).await;
+            if self.with_log(|log| log.generation() == generation) {
+                return read;
+            }
+        }
+        Err(ReadError::Offline)
+    }
+
+    async fn find_intact(&self, mut offset: Offset) -> Result<(Bytes, bool), ReadError> {
+        let mut is_doubtful = false;
         // After a gap or damage, the index and the batches' lengths are no guide.
         let mut records = self.read_exactly_from(offset).await.unwrap_or_default();
         while records.is_empty() && offset < self.written_offset() {
@@ -193,11 +253,7 @@ impl Partition {
             is_doubtful |= is_damaged || (found.is_empty() && self.with_log(|log| log.is_damaged()));
             records = found.into();
         }
-        if self.with_log(|log| log.generation() == generation) {
-            Ok((records, is_doubtful))
-        } else {
-            Err(ReadError::Offline)
-        }
+        Ok((records, is_doubtful))
     }
 
     /// The batches from `offset` on, if an intact one begins there, or directly follows one that ends there.
@@ -245,9 +301,11 @@ impl Partition {
         let segment_end = self.with_log(|log| log.repair_segment(plan.segment).end());
         Ok(match check_batches(&bytes, plan.segment, segment_end) {
             Err(why) => Verdict::Damaged(why),
-            Ok((_, true)) if self.is_unexplained_gap(offset, &plan) => Verdict::Gap(plan.segment),
-            Ok((_, false)) if self.is_unexplained_gap(offset, &plan) => Verdict::Compacted,
-            Ok((next, _)) if next > offset.max(plan.segment) => Verdict::Intact(next),
+            Ok(_) if self.is_unexplained_gap(offset, &plan) => {
+                let is_compacted = lacks_records(&bytes, plan.segment) || self.may_be_compacted(offset).await?;
+                if is_compacted { Verdict::Compacted } else { Verdict::Gap(plan.segment) }
+            }
+            Ok(next) if next > offset.max(plan.segment) => Verdict::Intact(next),
             Ok(_) if LegacyEntry::parse_checked(&bytes).is_ok() => Verdict::Unknown,
             Ok(_) if is_legacy(&bytes) => {
                 Verdict::Damaged("a wrong magic byte, or a corrupt message of format 0 or 1".into())
@@ -257,22 +315,32 @@ impl Partition {
     }
 }
 
-/// The offset after the last whole batch, and whether the batches follow `next` and each other without a gap.
-fn check_batches(mut bytes: &[u8], mut next: Offset, end: Offset) -> Result<(Offset, bool), String> {
-    let (mut is_contiguous, mut previous_end) = (true, Offset::ZERO);
+/// Whether any offset from `next` to the last whole batch has no record.
+fn lacks_records(mut bytes: &[u8], mut next: Offset) -> bool {
+    while let Some(batch) = BatchView::parse(bytes).ok().filter(|_| !is_legacy(bytes)) {
+        let header = batch.header();
+        if header.base_offset() > next || (1..=header.last_offset_delta()).contains(&header.count()) {
+            return true;
+        }
+        (next, bytes) = (header.next_offset(), &bytes[batch.bytes().len()..]);
+    }
+    false
+}
+
+/// The offset after the last whole batch. The segment has the offsets from `next` to `end`.
+fn check_batches(mut bytes: &[u8], mut next: Offset, end: Offset) -> Result<Offset, String> {
     while !bytes.is_empty() && !is_legacy(bytes) {
         let batch = match BatchView::parse_checked(bytes) {
             Err(BatchError::Truncated { .. }) => break,
             parsed => parsed.map_err(|error| error.to_string())?,
         };
-        is_contiguous &= batch.header().base_offset() == next;
-        next = Offset(batch.header().last_offset().0.saturating_add(1));
-        if batch.header().base_offset() < std::mem::replace(&mut previous_end, next) || next > end {
+        let previous_end = std::mem::replace(&mut next, Offset(batch.header().last_offset().0.saturating_add(1)));
+        if batch.header().base_offset() < previous_end || next > end {
             return Err("a batch has a wrong base offset".into());
         }
         bytes = bytes.get(batch.bytes().len()..).unwrap_or_default();
     }
-    Ok((next, is_contiguous))
+    Ok(next)
 }
 
 #[cfg(test)]
@@ -288,10 +356,11 @@ mod tests {
                 batch.append(corelog_base::TimestampMs(1), None, None, &[]);
                 batch.build()
             });
-            check_batches(&batches.concat(), Offset(0), Offset(9)).ok()
+            let bytes = batches.concat();
+            check_batches(&bytes, Offset(1), Offset(9)).ok().map(|end| (end, lacks_records(&bytes, Offset(1))))
         };
-        let expected = [Some((Offset(2), true)), Some((Offset(9), false)), None, None];
-        assert_eq!([[0, 1], [0, 8], [4, 1], [0, 9]].map(check), expected);
+        let expected = [Some((Offset(3), false)), Some((Offset(9), true)), None, None, None];
+        assert_eq!([[1, 2], [1, 8], [4, 2], [1, 9], [0, 2]].map(check), expected);
     }
 
     #[test]

@@ -86,7 +86,7 @@ impl Partition {
     ) -> Result<(ReadPlan, Fetched), ReadError> {
         let plan = match read {
             Read::Ready(plan) => plan,
-            Read::Lookup(lookup) => Box::pin(lookup.run()).await?,
+            Read::Lookup(lookup) => Box::pin(lookup.skipping_torn_end(self.is_loss_reported(ask.offset)).run()).await?,
         };
         if let Some(range) = &plan.range {
             range.file.check_readable(range.position, range.len as usize).await?;

@@ -2,6 +2,7 @@
 
 use super::{Shard, repair};
 use crate::partition::Partition;
+use crate::shard::replicas::WarningKind;
 use corelog_base::{TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::ReplicaFault;
 use corelog_config::TopicConfig;
@@ -149,6 +150,7 @@ fn open_failed(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, e
             topic = %name.topic, partition = %name, %error,
             "the log cannot be opened; the partition is offline on this broker"
         );
+        shard.shared.log_warnings.set(WarningKind::Repair, id, name, format!("the log cannot be opened: {error}"));
         // Nobody checked its files: a clean stop of the others must not vouch for them.
         dir.into_iter().for_each(LogDir::leave_unclean);
     }

@@ -6,12 +6,14 @@ use crate::shard::replicas::WarningKind;
 use crate::shard::{ControllerChannel, Ending, local_controller_facts};
 use corelog_base::{ErrorCode, Instant, Uuid};
 use corelog_cluster::peer::{PeerError, before};
+use corelog_cluster::replication::ReplicaFault;
 use corelog_log::directories::dir::LogDir;
 use corelog_metadata::features::METADATA_VERSION_CORDONING;
 use corelog_protocol::messages::extended::BrokerHeartbeatRequest;
 use corelog_protocol::messages::extended::broker_heartbeat_request::DifferingLog;
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -120,8 +122,17 @@ impl Sender {
         Ok(())
     }
 
+    /// The online replicas that should lead only if no other can.
     fn differing_logs(&self) -> Vec<DifferingLog> {
-        let ids = self.member.shard.shared.log_warnings.partitions(WarningKind::MayDiffer);
+        let shared = &self.member.shard.shared;
+        let damaged = shared
+            .replica_faults
+            .all()
+            .into_iter()
+            .filter(|(_, fault)| matches!(fault, ReplicaFault::Damaged | ReplicaFault::AwaitingReplica));
+        let ids = BTreeSet::from_iter(
+            damaged.map(|(id, _)| id).chain(shared.log_warnings.partitions(WarningKind::MayDiffer)),
+        );
         ids.into_iter().map(|id| DifferingLog { topic_id: id.topic_id, partition_index: id.partition }).collect()
     }
 

@@ -6,7 +6,7 @@
 //! compacted log closes a segment, or a compaction lag is over: an idle broker has no timer for them.
 
 use super::flush::checkpoint_flushed;
-use super::retention::ids_where;
+use super::retention::{delete_old_of, ids_where};
 use super::tombstones::{must_hold, plan_hold};
 use crate::partition::{Partition, Verdict};
 use crate::shard::failure::disk_failed;
@@ -14,6 +14,7 @@ use crate::shard::replicas::{Job, Lease, WarningKind};
 use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices, call_all};
 use corelog_base::local::Event;
 use corelog_base::{Instant, Offset, TimestampMs, TopicIdPartition, TopicPartition};
+use corelog_cluster::replication::ReplicaFault;
 use corelog_log::cleaner::range::{Cleanable, cleanable};
 use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, RoundStep, Throttle};
 use corelog_log::removal::deleted::remove_after;
@@ -205,6 +206,14 @@ async fn survey(shard: Rc<Shard>) -> Survey {
         let has_work = if cleaner.is_uncleanable(&id) || retry_at.borrow().contains_key(&id) {
             true
         } else if !shard.replicas.leases.is_free(&id, Job::Compaction) {
+            if shard.shared.replica_faults.get(&id) == Some(ReplicaFault::AwaitingReplica) {
+                warnings.set(
+                    WarningKind::Compaction,
+                    id,
+                    &partition.name,
+                    "it waits for the repair, or for `corelog replica --accept`",
+                );
+            }
             survey.look_again = Some(now.wall);
             true
         } else {
@@ -284,6 +293,11 @@ async fn clean(shard: Rc<Shard>, id: TopicIdPartition) -> bool {
         None => Ok(false),
     };
     running.set(running.get() - 1);
+    let has_lost_first = first_segment() != first;
+    if shard.partition(&id).is_some_and(|it| it.with_log(|log| log.config().delete)) {
+        // Retention has left the log alone, and its next round may follow at once.
+        delete_old_of(&shard, vec![id]).await;
+    }
     if matches!(outcome, Ok(true)) {
         shard.shared.log_warnings.clear(WarningKind::Compaction, &id);
         return true;
@@ -291,9 +305,7 @@ async fn clean(shard: Rc<Shard>, id: TopicIdPartition) -> bool {
     wake_cleaner(&shard);
     match outcome {
         // Only retention deletes segments during a round. Any other missing file is damage.
-        Err(CleanError::Read(e) | CleanError::Write(e))
-            if e.kind() == io::ErrorKind::NotFound && first_segment() != first =>
-        {
+        Err(CleanError::Read(e) | CleanError::Write(e)) if e.kind() == io::ErrorKind::NotFound && has_lost_first => {
             false
         }
         Err(error) => {
@@ -335,14 +347,15 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
     let Some(mut plan) = plan_round(shard, &partition).await? else { return Ok(false) };
     let (name, dir, config) = (partition.name.clone(), plan.dir.clone(), shard.live().cleaner.clone());
     let (first, end) = (plan.range.first_dirty, plan.range.end);
+    let unconfirmed = partition.with_log(|log| log.gaps().unconfirmed_from.map(|from| from.max(log.start_offset())));
     drop(partition);
-    if shard.is_member() && (!checkpoint_flushed(shard, id, end).await || has_unexplained_gap(shard, id, &plan).await) {
+    if (shard.is_member() && !checkpoint_flushed(shard, id, end).await) || has_unexplained_gap(shard, id, &plan).await {
         return Ok(false);
     }
     let hold = plan_hold(shard, &id, dir.clone()).await.map_err(CleanError::Read)?;
     plan.hold = hold.unwrap_or_default();
     let begun = shard.now().mono;
-    let mut round = Round::new(plan);
+    let mut round = Round::mapping_from(plan, unconfirmed.unwrap_or(first));
     let mut throttle = Throttle::new(config.io_max_bytes_per_second / config.threads.max(1) as f64);
     let upto = loop {
         let most = throttle.step_bytes(STEP_BYTES);
@@ -381,6 +394,12 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
         }
     };
     checkpoint_cleaned(&shard.shared, &name, &dir, upto).await?;
+    if let Some(partition) = shard.partition(&id) {
+        let update = partition.update_gaps(|gaps| {
+            (gaps.segments, gaps.unconfirmed_from) = (segments_before(&partition, gaps.compacted_before), None);
+        });
+        update.await.map_err(CleanError::Write)?;
+    }
     shard.shared.held_tombstones.set(id, dir, if lease.is_cancelled() { 0 } else { round.stats().held_bytes });
     let (cleaned, stats) = (&shard.stats.cleaned, round.stats());
     cleaned.rounds.set(cleaned.rounds.get() + 1);
@@ -394,7 +413,7 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
 async fn has_unexplained_gap(shard: &Shard, id: TopicIdPartition, plan: &RoundPlan) -> bool {
     let bases = plan.closed.iter().map(|segment| segment.base).chain([plan.active_base]);
     for base in bases.filter(|base| plan.range.first_dirty < *base && *base <= plan.range.end) {
-        let Some(partition) = shard.partition(&id).filter(|it| it.refuses_gaps() && !shard.is_stopping()) else {
+        let Some(partition) = shard.partition(&id).filter(|it| !it.accepts_gaps() && !shard.is_stopping()) else {
             break;
         };
         if let Verdict::Gap(_) = partition.verify(base.plus(-1)).await {
@@ -407,18 +426,24 @@ async fn has_unexplained_gap(shard: &Shard, id: TopicIdPartition, plan: &RoundPl
 
 /// False if the old segments have changed meanwhile.
 async fn swap(partition: &Rc<Partition>, replacement: Replacement, end: Offset, stats: RoundStats) -> io::Result<bool> {
-    let is_merged = |base: &Offset| replacement.old.binary_search_by_key(base, |it| it.base).is_ok_and(|at| at > 0);
+    let place = |base: Offset| replacement.old.binary_search_by_key(&base, |it| it.base).ok();
     let update = partition.update_gaps(|gaps| {
         gaps.note_compaction(end, stats.tombstones_removed_before);
-        (gaps.held_bytes, gaps.unconfirmed_from) = (stats.held_bytes, None);
-        gaps.segments = partition.with_log(|log| log.segment_sizes().map(|(base, _)| base).collect());
-        gaps.segments.retain(|base| *base < gaps.compacted_before && !is_merged(base));
+        gaps.held_bytes = stats.held_bytes;
+        gaps.segments = segments_before(partition, gaps.compacted_before);
+        // A crash leaves the old segments or the new one, so its size is listed only after the round.
+        gaps.segments.retain(|(base, _)| place(*base).is_none_or(|at| at == 0));
+        gaps.segments.iter_mut().filter(|(base, _)| place(*base).is_some()).for_each(|(_, size)| *size = 0);
     });
     if let Err(error) = update.await {
         return runtime::blocking(move || replacement.discard()).await.and(Err(error));
     }
     let delay = Duration::from_millis(partition.with_log(|log| log.config().file_delete_delay_ms.unsigned_abs()));
     Ok(partition.replace_segments(replacement).await?.map(|removable| remove_after(removable, delay)).is_some())
+}
+
+fn segments_before(partition: &Partition, end: Offset) -> Vec<(Offset, u64)> {
+    partition.with_log(|log| log.segment_sizes().take_while(|(base, _)| *base < end).collect())
 }
 
 async fn checkpoint_cleaned(

@@ -10,9 +10,10 @@ use super::metadata_snapshots::shorten_metadata_log;
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::failure::{close_if_inconsistent, disk_failed};
-use crate::shard::replicas::WarningKind;
-use corelog_base::{Instant, Offset, TopicIdPartition};
+use crate::shard::replicas::{Job, WarningKind, forget_expired_loss};
+use corelog_base::{Instant, Now, Offset, TopicIdPartition};
 use corelog_log::LogConfig;
+use corelog_log::directories::dir::{CheckpointEntry, LogDir};
 use corelog_log::removal::deleted::{remove_after, take_deletion_evidence};
 use corelog_log::removal::retention::Age;
 use corelog_ring::{clock, runtime};
@@ -63,7 +64,7 @@ pub(in crate::shard) async fn delete_all_old(shard: Rc<Shard>) {
     delete_old_of(&shard, ids).await;
 }
 
-async fn delete_old_of(shard: &Rc<Shard>, ids: Vec<TopicIdPartition>) {
+pub(super) async fn delete_old_of(shard: &Rc<Shard>, ids: Vec<TopicIdPartition>) {
     let mut postponed = Vec::new();
     for (done, id) in (1..).zip(ids) {
         if let Some(partition) = shard.partition(&id).filter(|_| !shard.is_stopping()) {
@@ -110,6 +111,7 @@ async fn delete_old_segments(shard: &Rc<Shard>, partition: &Rc<Partition>, check
     if let Err(e) = delete_expired(shard, partition, checkpointed_start).await {
         disk_failed(shard, partition, &e);
     }
+    forget_expired_loss(shard, partition);
 }
 
 /// A record dated in the future is never deleted for it: whoever sees the disk fill up learns the reason.
@@ -151,6 +153,10 @@ async fn look_at_ages(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Resul
 async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpointed_start: Offset) -> io::Result<()> {
     let now = shard.now();
     let Some(expired) = partition.expired(now) else { return Ok(()) };
+    // A round that loses a segment has to begin again, and might never end.
+    if shard.replicas.leases.has(&partition.id, Job::Compaction) && !partition.with_log(|log| log.health().is_full()) {
+        return Ok(());
+    }
     if expired.all {
         partition.with_log(|log| log.roll(now));
         partition.clone().write_accepted().await?;
@@ -159,7 +165,7 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpoint
     }
     let limit =
         if needs_start_checkpoint(partition, checkpointed_start) { checkpointed_start } else { Offset(i64::MAX) };
-    let limit = limit.min(partition.high_watermark());
+    let limit = limit.min(checkpoint_next_start(shard, partition, now).await).min(partition.high_watermark());
     let Some((removed, why)) = partition.with_log(|log| log.remove_expired(limit, now)) else { return Ok(()) };
     let (start, tier) = (partition.local_start_offset(), if partition.is_tiered() { "local " } else { "" });
     tracing::info!(
@@ -174,6 +180,25 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpoint
     shard.maintenance.checkpoints.remove_afterwards(take_deletion_evidence(&mut renamed), delay);
     remove_after(renamed, delay);
     Ok(())
+}
+
+/// Compaction leaves `.deleted` files too, so after a crash only the checkpoint tells a compacted log's expired segments from
+/// lost ones. Returns the offset up to which segments may go.
+async fn checkpoint_next_start(shard: &Shard, partition: &Partition, now: Now) -> Offset {
+    let expired = partition.expired(now).map_or(0, |it| it.segments);
+    let next = partition.with_log(|log| {
+        let is_needed = log.config().compact && log.config().tiered.is_none() && !log.is_offline();
+        log.segment_sizes().nth(expired).filter(|(base, _)| is_needed && *base > log.start_offset())
+    });
+    let Some(((log_start, _), dir)) = next.zip(shard.shared.log_dirs.of_partition(&partition.name)) else {
+        return Offset(i64::MAX);
+    };
+    let known = dir.checkpoint(&partition.name);
+    dir.set_checkpoint(CheckpointEntry { log_start, recovery_point: known.recovery_point.max(log_start), ..known });
+    let (dirs, name) = (shard.shared.log_dirs.clone(), partition.name.clone());
+    // On a full disk this fails, and only the deletion makes room.
+    drop(runtime::blocking(move || dirs.of_partition(&name).map(LogDir::write_checkpoints)).await);
+    log_start
 }
 
 /// By id: a partition that is deleted meanwhile must not be held.

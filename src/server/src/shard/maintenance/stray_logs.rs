@@ -88,7 +88,8 @@ impl StrayLogs {
 
     pub fn summary(&self, sample_max: usize) -> StraySummary {
         let state = self.state();
-        let is_needed = |entry: &Entry| entry.compared.is_some() || entry.log.cause == Cause::Journal;
+        let is_needed =
+            |entry: &Entry| entry.compared.is_some() || matches!(entry.log.cause, Cause::Journal | Cause::Reassignment);
         let (needed, others): (Vec<_>, Vec<_>) = state.entries.values().partition(|entry| is_needed(entry));
         StraySummary {
             count: state.entries.len(),

@@ -1,6 +1,7 @@
 //! The decisions of a repair. Pure.
 //!
-//! Invariant: an offset is given up only if another replica has compacted it away, all others lack it, or an operator says so.
+//! Invariant: an offset is given up only if another replica has compacted it away, all others lack it, an operator says so, or
+//! the wait would fill the disk.
 
 use corelog_base::Offset;
 use std::ops::Range;
@@ -14,6 +15,8 @@ pub(super) enum Obstacle {
     Temporary,
     /// The disk has no room for the new segment.
     NoRoom,
+    /// The leader does not serve a repair.
+    LeaderRefuses,
     /// Only a copy of the leader's whole log helps.
     NeedsRebuild,
     /// The log was closed or truncated, or the broker stops.
@@ -68,7 +71,7 @@ impl<T> Search<T> {
             // A follower that is behind may still have deleted keys.
             Offer::Unknown if is_leader && self.may_be_compacted => return Err(Obstacle::Temporary),
             Offer::Unknown if is_leader => Some(Obstacle::Temporary),
-            Offer::Refused if is_leader => Some(Obstacle::NeedsRebuild),
+            Offer::Refused if is_leader => Some(Obstacle::LeaderRefuses),
             Offer::Unknown | Offer::Refused => Some(Obstacle::AbsentReplica),
         };
         self.obstacle = self.obstacle.max(obstacle);
@@ -118,7 +121,7 @@ mod tests {
             ([batches(12, 0), Unknown], Err(AbsentReplica)),
             ([Nothing, Refused], Err(AbsentReplica)),
             ([Unknown, Nothing], Err(Temporary)),
-            ([Refused, Nothing], Err(NeedsRebuild)),
+            ([Refused, Nothing], Err(LeaderRefuses)),
             ([OtherEpochs { is_healthy: true }, batches(10, 0)], Err(NeedsRebuild)),
             ([OtherEpochs { is_healthy: false }, Nothing], Err(Temporary)),
         ] {

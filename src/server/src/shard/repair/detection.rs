@@ -5,7 +5,7 @@ use super::steps::take_offline;
 use crate::partition::{Gaps, Partition, Verdict};
 use crate::shard::failure::{dir_failed, dir_of};
 use crate::shard::maintenance::tombstones::report_difference;
-use crate::shard::replicas::WarningKind;
+use crate::shard::replicas::{WarningKind, report_earlier_loss, report_loss};
 use crate::shard::{Shard, removal};
 use corelog_base::{Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::ReplicaFault;
@@ -22,18 +22,20 @@ use std::time::Duration;
 const VERIFY_PAUSE: Duration = Duration::from_millis(10);
 
 /// A log was opened: ends its fault, or records what it lacks.
-pub(in crate::shard) fn note_opened(shard: &Shard, partition: &Partition) {
+pub(in crate::shard) fn note_opened(shard: &Shard, partition: &Rc<Partition>) {
     let (id, name, faults) = (partition.id, &partition.name, &shard.shared.replica_faults);
     let loss = shard.shared.log_dirs.take_loss(&id);
     report_difference(shard, partition);
+    report_earlier_loss(shard, partition);
     if !shard.is_member() {
+        shard.shared.log_warnings.clear(WarningKind::Repair, &id);
         // No repair will come, so compaction need not wait.
         partition.with_log(|log| log.set_damaged(false));
         partition.set_suspect_logs(&shard.replication.suspect_logs);
         partition.set_gaps(Gaps::Reported);
         if let Some(loss) = loss.filter(|loss| *loss != Loss::Marked) {
-            tracing::error!(topic = %name.topic, partition = %name, error = %loss, "the log has lost records, and there is no other replica");
-            shard.shared.log_warnings.set(WarningKind::RecordsLost, id, name, loss);
+            let before = matches!(loss, Loss::Segment(_) | Loss::Hole).then(|| partition.end_offset());
+            report_loss(shard, partition, before, loss);
         }
         return;
     }
@@ -99,6 +101,8 @@ pub(in crate::shard) fn close_inconsistent(shard: &Rc<Shard>, partition: &Rc<Par
         shard.shared.log_dirs.of_partition(&partition.name).inspect(|dir| dir.leave_unclean());
         if shard.partition(&partition.id).is_some() {
             drop(take_offline(shard, partition.id));
+            let cause = "an invariant of the log is violated; it is offline until the next start";
+            shard.shared.log_warnings.set(WarningKind::Repair, partition.id, &partition.name, cause);
         }
     }
 }
@@ -122,7 +126,7 @@ async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end 
         Verdict::Unknown => return,
         Verdict::Intact(next) => return partition.suspect(next..end),
         Verdict::Gap(next) => {
-            if !shard.is_member() {
+            if shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() == 1)) {
                 // Otherwise the next reader would bring back a warning that the operator has accepted.
                 drop(partition.update_gaps(|gaps| gaps.note_lost(offset..next)).await);
             }
@@ -133,10 +137,12 @@ async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end 
     };
     let is_open = shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, &partition));
     if is_open && !shard.is_member() {
-        shard.shared.log_warnings.set(WarningKind::RecordsLost, id, name, cause);
+        let segment_end = partition.with_log(|log| log.repair_segment(offset).end());
+        report_loss(shard, &partition, Some(segment_end), cause);
     } else if is_open {
         partition.with_log(|log| log.set_damaged(true));
         partition.set_gaps(Gaps::Refused);
+        partition.set_unrepaired(None);
         set_fault(shard, id, name, ReplicaFault::Damaged, cause);
     }
 }

@@ -72,6 +72,10 @@ impl ReplicaFaults {
         self.records().remove(id).is_some()
     }
 
+    pub(super) fn cause(&self, id: &TopicIdPartition) -> String {
+        self.records().get(id).map(|record| record.cause.clone()).unwrap_or_default()
+    }
+
     pub(super) fn is_rebuilt(&self, id: &TopicIdPartition) -> bool {
         self.records().get(id).is_some_and(|record| record.is_rebuilt)
     }
@@ -130,6 +134,8 @@ pub(super) fn clear_fault(shard: &Shard, partition: &Partition) {
     } else if shard.shared.replica_faults.remove(&id) {
         shard.shared.log_warnings.clear(WarningKind::Repair, &id);
         tracing::info!(topic = %name.topic, partition = %name, "the replica is healthy again");
+        // Until then the controller prefers other leaders.
+        shard.post(CONTROLLER, |first| first.membership.heartbeat_wanted.notify());
         announce(shard, id);
     }
 }

@@ -78,7 +78,11 @@ async fn accept(shard: &Shard, id: TopicIdPartition) -> Result<(), OrderError> {
     if !has_lost_records && !is_damaged() && !partition.with_log(|log| log.gaps().may_differ) {
         return Err(OrderError::NothingToAccept);
     }
-    partition.update_gaps(|gaps| gaps.may_differ = false).await?;
+    let update = partition.update_gaps(|gaps| {
+        (gaps.may_differ, gaps.unaccepted_loss_before) = (false, Offset::ZERO);
+        gaps.forget_sizes();
+    });
+    update.await?;
     report_difference(shard, &partition);
     if is_damaged() && !partition.with_log(|log| log.is_damaged()) {
         // The only replica keeps its fault after the repair.

@@ -5,11 +5,11 @@ use super::holes;
 use super::orders::ReplicaOrder;
 use crate::partition::Partition;
 use crate::shard::opening::open_logs;
-use crate::shard::replicas::{Job, Lease, Retirement, WarningKind, retire};
+use crate::shard::replicas::{Job, Lease, Retirement, WarningKind, report_loss, retire};
 use crate::shard::stop::{RELEASE_TRIES, into_log};
 use crate::shard::{Shard, removal};
 use corelog_base::{TopicIdPartition, TopicPartition, Uuid};
-use corelog_cluster::replication::{Repair, ReplicaFault};
+use corelog_cluster::replication::{Repair, ReplicaFault, ReplicaStanding};
 use corelog_log::removal::stray::StrayLog;
 use corelog_ring::{fs, runtime};
 use std::rc::Rc;
@@ -60,8 +60,11 @@ async fn prepare(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition,
     false
 }
 
-fn release(shard: &Shard, partition: &Partition) {
+fn release(shard: &Shard, partition: &Rc<Partition>) {
     let id = partition.id;
+    if shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() == 1)) {
+        report_loss(shard, partition, None, shard.shared.replica_faults.cause(&id));
+    }
     if shard.shared.replica_faults.is_rebuilt(&id) {
         shard.shared.replica_faults.advance(&id, ReplicaFault::Rebuilding);
         announce(shard, id);
@@ -72,13 +75,20 @@ fn release(shard: &Shard, partition: &Partition) {
 
 /// The controller has asked where this log ends, so it compares logs. It will not take a replica that returns from `LOST`
 /// for complete, and an incomplete one can go online.
-pub fn offer_for_comparison(shard: &Shard, partition: &Partition) {
-    let node = shard.shared.identity.node_id;
-    let is_offline =
-        shard.borrow_image().partition(&partition.id).is_some_and(|it| it.directory_of(node) == Uuid::LOST);
-    if is_offline && shard.shared.replica_faults.get(&partition.id) == Some(ReplicaFault::Incomplete) {
-        release(shard, partition);
+pub fn offer_for_comparison(shard: &Shard, partition: &Rc<Partition>) {
+    let (image, node, faults) = (shard.image(), shard.shared.identity.node_id, &shard.shared.replica_faults);
+    let Some(registration) = image.partition(&partition.id).filter(|it| it.directory_of(node) == Uuid::LOST) else {
+        return;
+    };
+    if faults.get(&partition.id) != Some(ReplicaFault::Incomplete) {
+        return;
     }
+    let has_peer = ReplicaStanding::of(&image, registration, node).has_complete_peer();
+    if !has_peer && shard.shared.log_dirs.of_partition(&partition.name).is_some_and(|dir| dir.was_clean()) {
+        let cause = faults.cause(&partition.id);
+        report_loss(shard, partition, None, format!("{cause}, and no other replica is known to be complete"));
+    }
+    release(shard, partition);
 }
 
 /// Stops serving a replica. Its files stay as they are.
@@ -113,7 +123,7 @@ async fn may_rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition)
     };
     let (faults, dirs, rebuilt) = (&shard.shared.replica_faults, shard.shared.log_dirs.clone(), name.clone());
     let is_compacted = || shard.log_config(&shard.topic_config(&shard.image(), &name.topic)).compact;
-    match faults.order(&id) {
+    match faults.order(&id).filter(|order| *order != ReplicaOrder::Accept) {
         Some(ReplicaOrder::DiscardAndRebuild) => return true,
         _ if dirs.of_partition(name).is_some_and(|dir| dir.health().is_full()) => return false,
         None if faults.get(&id) == Some(ReplicaFault::Closed) && is_compacted() => return false,

@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub enum WarningKind {
     /// A compacted log may have deleted keys, or lack values.
     MayDiffer,
-    /// Records are gone, and there is no other replica.
+    /// Records are gone, and no other replica has them.
     RecordsLost,
     /// This and the following jobs make no progress.
     Repair,

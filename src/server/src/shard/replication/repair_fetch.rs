@@ -24,9 +24,11 @@ use corelog_ring::runtime;
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 const RACK_PREFIX: &str = "corelog-repair-";
 const FETCH_BYTES: i32 = 1 << 20;
+const THROTTLED_FETCHES_MAX: usize = 64;
 /// The last stable offset that a damaged replica reports.
 const DAMAGED: i64 = -1;
 
@@ -64,6 +66,12 @@ pub(in crate::shard) async fn ask(
     let Some(PartitionData { error_code, last_stable_offset, records, .. }) = data else { return Answer::Unknown };
     let records = if let Some(Records::Bytes(records)) = records { records } else { Bytes::new() };
     match ErrorCode::from_wire(error_code) {
+        // A Java follower that is stopped at this leader's hole answers as if the records might still come.
+        ErrorCode::None | ErrorCode::OffsetNotAvailable
+            if records.is_empty() && ends_before(shard, broker, id, wanted.start) =>
+        {
+            Answer::Records { records, is_healthy: true, compaction }
+        }
         ErrorCode::None if !starts_with_intact_batch(&records) => Answer::Unknown,
         ErrorCode::None | ErrorCode::OffsetOutOfRange => {
             Answer::Records { records, is_healthy: last_stable_offset != DAMAGED, compaction }
@@ -71,6 +79,12 @@ pub(in crate::shard) async fn ask(
         ErrorCode::OffsetMovedToTieredStorage | ErrorCode::TopicAuthorizationFailed => Answer::Refused,
         _ => Answer::Unknown,
     }
+}
+
+/// Whether this replica leads, and `follower` has nothing from `offset` on.
+fn ends_before(shard: &Shard, follower: BrokerId, id: TopicIdPartition, offset: Offset) -> bool {
+    let end = shard.partition(&id).and_then(|it| it.with_isr(|isr| Some(isr.follower(follower)?.log_end))?);
+    end.is_some_and(|end| (Offset::ZERO..=offset).contains(&end))
 }
 
 async fn fetch(shard: &Shard, broker: BrokerId, id: TopicIdPartition, offset: Offset) -> Option<PartitionData> {
@@ -88,8 +102,15 @@ async fn fetch(shard: &Shard, broker: BrokerId, id: TopicIdPartition, offset: Of
     // A broker that is gone would cost a timeout.
     shard.with_image(|image| image.broker(broker).is_some_and(|it| !it.fenced)).then_some(())?;
     let timeout = shard.live().replication.socket_timeout;
-    let response = shard.cluster.send_to_broker(shard, broker, &request, timeout).await.ok()?;
-    response.responses.into_iter().flat_map(|topic| topic.partitions).next()
+    for _ in 0..THROTTLED_FETCHES_MAX {
+        let response = shard.cluster.send_to_broker(shard, broker, &request, timeout).await.ok()?;
+        if response.throttle_time_ms <= 0 || !response.responses.is_empty() {
+            return response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        }
+        // Under a quota, a repair that gave up here would begin its segment again and again.
+        runtime::sleep(timeout.min(Duration::from_millis(response.throttle_time_ms.unsigned_abs().into()))).await;
+    }
+    None
 }
 
 /// On the partition's core.
@@ -109,9 +130,13 @@ pub async fn read_for_repair(shard: Rc<Shard>, id: TopicIdPartition, offset: Off
     if partition.with_log(|log| log.gaps().may_differ) {
         compaction.finished_before = Offset::ZERO;
     }
+    let mut is_from_stray_log = false;
     let read = match read.map(|(records, _)| records) {
         Ok(own) if !partition.with_log(|log| log.is_remote(offset)) => {
-            or_from_stray_logs(&shard, &partition, offset, own).await
+            earlier_in_stray_logs(&shard, &partition, offset, &own).await.map(|earlier| {
+                is_from_stray_log = !earlier.is_empty();
+                if is_from_stray_log { earlier } else { own }
+            })
         }
         other => other,
     };
@@ -121,8 +146,16 @@ pub async fn read_for_repair(shard: Rc<Shard>, id: TopicIdPartition, offset: Off
         Ok(records) => (ErrorCode::None, records),
         Err(_) => (ErrorCode::KafkaStorageError, Bytes::new()),
     };
+    if is_from_stray_log {
+        // The log's compaction says nothing about those records, and their tombstones may be missing.
+        compaction = Compaction::default();
+    }
     let last_stable_offset =
-        if partition.with_log(|log| log.is_damaged()) { DAMAGED } else { partition.last_stable_offset().0 };
+        if partition.with_log(|log| log.is_damaged() || (is_from_stray_log && log.config().compact)) {
+            DAMAGED
+        } else {
+            partition.last_stable_offset().0
+        };
     Fetched {
         last_stable_offset,
         remote: Some(Box::new(records)),
@@ -132,16 +165,15 @@ pub async fn read_for_repair(shard: Rc<Shard>, id: TopicIdPartition, offset: Off
 }
 
 /// `own` are the log's first batches from `offset` on. A stray log may have earlier ones.
-async fn or_from_stray_logs(
+async fn earlier_in_stray_logs(
     shard: &Shard,
     partition: &Partition,
     offset: Offset,
-    own: Bytes,
+    own: &[u8],
 ) -> Result<Bytes, ReadError> {
-    let first = BatchHeader::of(&own).map(BatchHeader::base_offset);
+    let first = BatchHeader::of(own).map(BatchHeader::base_offset);
     let before = if own.is_empty() { Offset(i64::MAX) } else { first.unwrap_or(offset) };
-    let earlier = read_stray_logs(shard, partition, offset..before).await?;
-    Ok(if earlier.is_empty() { own } else { earlier })
+    Ok(read_stray_logs(shard, partition, offset..before).await?)
 }
 
 /// The first batches of `offsets` that this broker's stray logs have. Empty where compaction may have removed them on purpose.

@@ -73,7 +73,10 @@ async fn truncate(
         let may_lack_values = disposal == Disposal::Keep(Cause::Truncation) && offset > partition.start_offset();
         let update = partition.update_gaps(|gaps| {
             gaps.may_differ |= may_lack_values && offset < gaps.compacted_before;
-            gaps.segments.retain(|base| *base < offset);
+            gaps.segments.retain(|(base, _)| *base < offset);
+            if offset < gaps.compacted_before {
+                gaps.forget_sizes();
+            }
         });
         update.await?;
     }
