@@ -14,7 +14,7 @@ use corelog_base::local::Event;
 use corelog_base::{ErrorCode, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::controller::assign_directory;
 use corelog_log::directories::log_copy::{CopyError, LogCopy};
-use corelog_ring::{errno, runtime};
+use corelog_ring::{errno, retry, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -157,10 +157,10 @@ impl Mover {
 
 fn set_aside_unfinished(shard: &Rc<Shard>, name: &TopicPartition, unfinished: Option<(usize, PathBuf)>) {
     let Some((at, path)) = unfinished else { return };
-    let (mut copy, shard) = (LogCopy::new(name.clone(), &shard.shared.log_dirs.dirs()[at], Some(path)), shard.clone());
+    let (copy, shard) = (LogCopy::new(name.clone(), &shard.shared.log_dirs.dirs()[at], Some(path)), shard.clone());
     runtime::spawn_background(async move {
         // After an error the next start finds it again.
-        drop(runtime::blocking(move || copy.set_aside()).await);
+        drop(retry::through_shortage(copy, LogCopy::set_aside).await);
         stray_logs::list_again(&shard);
     })
     .detach();
@@ -195,7 +195,7 @@ async fn run_move(copier: Copier, mut lease: Option<Lease>) {
         }
     };
     if let Err(ended) = &ended {
-        give_up(&copier, ended).await;
+        give_up(&copier, ended, &mut lease).await;
     }
     // Before the metadata change, which may have to wait for this log's removal.
     drop(lease);
@@ -221,7 +221,7 @@ async fn attempt(copier: &Copier, lease: &mut Option<Lease>) -> Result<(), Ended
 }
 
 /// The copy is deleted only while its original is healthy, or after the replica was deleted.
-async fn give_up(copier: &Copier, ended: &Ended) {
+async fn give_up(copier: &Copier, ended: &Ended, lease: &mut Option<Lease>) {
     let (shard, id, name) = (copier.shard.clone(), copier.id, copier.name.clone());
     let target = &shard.shared.log_dirs.dirs()[copier.progress.target];
     let is_healthy = match ended {
@@ -240,8 +240,13 @@ async fn give_up(copier: &Copier, ended: &Ended) {
     };
     let is_healthy =
         is_healthy && shard.partition(&id).is_none_or(|partition| partition.with_log(|log| !log.is_offline()));
-    if let Err(error) = copier.run(move |copy| if is_healthy { copy.delete() } else { copy.set_aside() }).await {
-        tracing::warn!(partition = %name, %error, "cannot remove the future log of an aborted move between log dirs");
+    while let Err(error) = copier.run(move |copy| if is_healthy { copy.delete() } else { copy.set_aside() }).await {
+        if !errno::is_lack_of_resources(&error) || shard.is_stopping() {
+            return tracing::warn!(partition = %name, %error, "cannot remove the future log of an aborted move between log dirs");
+        }
+        // The log's other jobs must not wait for the end of the shortage.
+        *lease = None;
+        runtime::sleep(RETRY_MIN).await;
     }
 }
 
