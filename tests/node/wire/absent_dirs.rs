@@ -110,9 +110,8 @@ fn an_unmounted_directory_is_offline_and_its_records_are_there_when_it_is_back()
     fs::create_dir(&node.two).expect("its mount point");
     node.start_again();
     assert_eq!(produce_to_all(&node.broker), node.expect(Ok(1), Err(KAFKA_STORAGE_ERROR)));
-    let said = node.broker.log();
     for word in [&*node.two.display().to_string(), "is offline", "mount it", " storage format --ignore-formatted"] {
-        assert!(said.contains(word), "{word} is missing: {said}");
+        node.broker.wait_for_log(word);
     }
     // The registration does not name the directory any more; the partitions' records do.
     node.stop();
@@ -138,12 +137,12 @@ fn a_directory_taken_out_of_log_dirs_keeps_its_partitions_and_a_new_one_takes_th
     fs::rename(&node.two, &node.away).expect("the disk is broken");
     node.broker.start_again_with(&Node::settings(&[&node.data]));
     assert_eq!(produce_to_all(&node.broker), node.expect(Ok(1), Err(KAFKA_STORAGE_ERROR)));
-    assert!(node.broker.log().contains("no longer in log.dirs"), "{}", node.broker.log());
+    node.broker.wait_for_log("no longer in log.dirs");
     node.stop();
     node.format();
     node.start_again();
     assert_eq!(produce_to_all(&node.broker), node.expect(Ok(2), Ok(0)));
-    assert!(node.broker.log().contains("partitions are recreated empty"), "{}", node.broker.log());
+    node.broker.wait_for_log("partitions are recreated empty");
     // The declaration held for that disk alone.
     node.stop();
     fs::remove_dir_all(&node.two).expect("the new disk breaks too");
@@ -174,5 +173,5 @@ fn a_directory_that_was_replaced_hides_no_newer_records_when_it_is_back() {
     assert!(expected.contains(&Err(KAFKA_STORAGE_ERROR)), "{expected:?}");
     node.start_again();
     assert_eq!(produce_to_all(&node.broker), expected);
-    assert!(node.broker.log().contains("was replaced by another log directory"), "{}", node.broker.log());
+    node.broker.wait_for_log("was replaced by another log directory");
 }

@@ -179,6 +179,15 @@ impl Broker {
         let Some((_, directory)) = &self.process else { return String::new() };
         std::fs::read_to_string(directory.path().join("log")).unwrap_or_default()
     }
+
+    /// Lines are queued, so the file can lag behind a response.
+    pub fn wait_for_log(&self, text: &str) {
+        let began = Instant::now();
+        while !self.log().contains(text) {
+            assert!(began.elapsed() < DEADLINE, "{text:?} is not in the log:\n{}", self.log());
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
 }
 
 /// corelog on `address` over `directory`, when it answers. The kernel closes the sockets of a killed broker some
