@@ -9,6 +9,7 @@ use corelog_base::{ErrorCode, Instant, LeaderEpoch, Offset, TopicIdPartition, To
 use corelog_coordinator::machine::Batch;
 use corelog_coordinator::{CoordinatorLog, Pending};
 use corelog_log::{AppendOrigin, Verification};
+use std::cell::Cell;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -30,12 +31,21 @@ pub(in crate::shard) struct PartitionLog {
     id: TopicIdPartition,
     epoch: LeaderEpoch,
     reload: Reload,
+    /// Of the log, at the last read of the current load.
+    load_generation: Rc<Cell<Option<u64>>>,
 }
 
 impl PartitionLog {
     /// The log of `partition`, which it does not keep open.
     pub fn of(shard: &Rc<Shard>, partition: &Rc<Partition>, epoch: LeaderEpoch, reload: Reload) -> Self {
-        Self { shard: Rc::downgrade(shard), partition: Rc::downgrade(partition), id: partition.id, epoch, reload }
+        Self {
+            shard: Rc::downgrade(shard),
+            partition: Rc::downgrade(partition),
+            id: partition.id,
+            epoch,
+            reload,
+            load_generation: Rc::default(),
+        }
     }
 }
 
@@ -102,13 +112,15 @@ impl CoordinatorLog for PartitionLog {
     }
 
     fn start_offset(&self) -> Offset {
+        // A load begins here.
+        self.load_generation.set(None);
         self.partition.upgrade().map_or(Offset(0), |partition| partition.start_offset())
     }
 
     fn read(&self, from: Offset) -> Pending<Result<Bytes, ErrorCode>> {
         let partition = self.partition.clone();
         let shard = self.shard.clone();
-        let epoch = self.epoch;
+        let (epoch, load_generation) = (self.epoch, self.load_generation.clone());
         Box::pin(async move {
             let partition = until_committed(&partition, epoch).await?;
             let ask = ReadAsk {
@@ -122,6 +134,15 @@ impl CoordinatorLog for PartitionLog {
             shard.upgrade().into_iter().for_each(|shard| shard.maintenance.open_files.track(&shard.shared, &partition));
             if fetched.error != ErrorCode::None {
                 return Err(fetched.error);
+            }
+            let (generation, removed_before) =
+                partition.with_log(|log| (log.generation(), log.gaps().tombstones_removed_before));
+            // A replica that was away gets tombstones that have expired, so its first compaction can remove those of records that
+            // the load has already read.
+            if load_generation.replace(Some(generation)).is_some_and(|earlier| earlier != generation)
+                && from < removed_before
+            {
+                return Err(ErrorCode::CoordinatorLoadInProgress);
             }
             let Some(range) = fetched.records else { return Ok(Bytes::new()) };
             range.file.read(range.position, range.len as usize).await.map_err(|error| {
