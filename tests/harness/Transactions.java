@@ -65,7 +65,7 @@ public class Transactions {
             p.initTransactions();
             p.beginTransaction();
             for (int i = 0; i < 10; i++) p.send(new ProducerRecord<>(t, i % 2, "k", "good-" + i));
-            p.commitTransaction();
+            commit(p);
             p.beginTransaction();
             for (int i = 0; i < 10; i++) p.send(new ProducerRecord<>(t, i % 2, "k", "bad-" + i));
             p.flush();
@@ -75,7 +75,7 @@ public class Transactions {
             p.abortTransaction();
             p.beginTransaction();
             p.send(new ProducerRecord<>(t, 0, "k", "last"));
-            p.commitTransaction();
+            commit(p);
             until("the last stable offset moves", () -> end(t, 0, IsolationLevel.READ_COMMITTED) == 14L);
         }
         List<String> committed = read(t, 2, true);
@@ -118,7 +118,7 @@ public class Transactions {
         now.initTransactions();
         now.beginTransaction();
         now.send(new ProducerRecord<>(t, "k", "new"));
-        now.commitTransaction();
+        commit(now);
         try {
             old.send(new ProducerRecord<>(t, "k", "zombie"));
             old.commitTransaction();
@@ -292,10 +292,16 @@ public class Transactions {
             for (int i = 0; i < 200; i++) {
                 p.beginTransaction();
                 p.send(new ProducerRecord<>(t, "k", "v" + i));
-                if (i % 10 == 9) p.abortTransaction(); else p.commitTransaction();
+                if (i % 10 == 9) p.abortTransaction(); else commit(p);
             }
         }
         same(180, read(t, 1, true).size());
+    }
+
+    /** The client's sender looks for unsent batches before it takes its lock, so EndTxn can overtake a first record. */
+    static void commit(Producer<String, String> p) {
+        p.flush();
+        p.commitTransaction();
     }
 
     // ------------------------------------------------------------------------------------------------ load
