@@ -5,7 +5,7 @@
 //! bounded steps on background threads, which give way to the cores. With nothing to clean the tasks sleep until a
 //! compacted log closes a segment, or a compaction lag is over: an idle broker has no timer for them.
 
-use super::flush::checkpoint_flushed;
+use super::flush::flush_for_compaction;
 use super::retention::{delete_old_of, ids_where};
 use super::tombstones::{must_hold, plan_hold};
 use crate::partition::{Partition, Verdict};
@@ -349,7 +349,7 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
     let (first, end) = (plan.range.first_dirty, plan.range.end);
     let unconfirmed = partition.with_log(|log| log.gaps().unconfirmed_from.map(|from| from.max(log.start_offset())));
     drop(partition);
-    if (shard.is_member() && !checkpoint_flushed(shard, id, end).await) || has_unexplained_gap(shard, id, &plan).await {
+    if !flush_for_compaction(shard, id, end).await || has_unexplained_gap(shard, id, &plan).await {
         return Ok(false);
     }
     let hold = plan_hold(shard, &id, dir.clone()).await.map_err(CleanError::Read)?;

@@ -175,11 +175,18 @@ pub(in crate::shard) async fn flush(shard: Rc<Shard>, partition: Rc<Partition>) 
     shard.maintenance.flusher.continue_in_journal(&shard, &partition);
 }
 
-/// Puts a recovery point of at least `end` on the disk, before the cleaner leaves gaps below it. False if that has failed.
-pub(super) async fn checkpoint_flushed(shard: &Rc<Shard>, id: TopicIdPartition, end: Offset) -> bool {
-    let reaches_end = |it: &Rc<Partition>| it.with_log(|log| !log.is_offline() && log.written_offset() >= end);
+/// Prepares a compaction up to `end`. False if that has failed.
+///
+/// All that is written becomes durable: a later transaction marker decides which of the earlier records go. A member also puts a
+/// recovery point of at least `end` on the disk, before the cleaner leaves gaps below it.
+pub(super) async fn flush_for_compaction(shard: &Rc<Shard>, id: TopicIdPartition, end: Offset) -> bool {
+    let written = shard.partition(&id).map_or(end, |it| it.written_offset().max(end));
+    let reaches_end = |it: &Rc<Partition>| it.with_log(|log| !log.is_offline() && log.written_offset() >= written);
     while let Some(partition) = shard.partition(&id).filter(|it| reaches_end(it) && !shard.is_stopping()) {
-        if partition.with_log(|log| log.flushed_offset()) >= end {
+        if partition.with_log(|log| log.flushed_offset() >= end && log.durable_offset() >= written) {
+            if !shard.is_member() {
+                return true;
+            }
             let Some(dir) = shard.shared.log_dirs.number_of_partition(&partition.name) else { break };
             // Usually the flush after the roll has set it, and the files are written already.
             if shard.shared.log_dirs.dirs()[dir].checkpoint(&partition.name).recovery_point < end {
