@@ -28,6 +28,8 @@ pub struct Compaction {
     pub tombstones_removed_before: Offset,
     /// Earlier gaps may have come from another replica. The log does not know where in such a gap a leader epoch began.
     pub copied_before: Offset,
+    /// The records that come with this answer to a repair may include deleted keys, or lack values that another replica has.
+    pub may_differ: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,16 +76,21 @@ pub struct Fill {
     /// The source may have records that compaction had removed here.
     pub may_add_records: bool,
     pub has_transactions: bool,
-    /// The records that the source's later tombstones delete were left out.
-    pub is_filtered: bool,
-    /// The source may have missed tombstones, also inside the hole.
-    pub may_source_differ: bool,
 }
 
 impl Fill {
     /// Whether the source may have values whose tombstones are gone from a log with the compaction `own`.
     pub fn may_revive_keys(&self, own: Compaction) -> bool {
         own.tombstones_removed_before > self.offsets.end.max(self.source.finished_before)
+    }
+
+    /// Whether these batches could bring back a deleted key or an aborted record. A repair must not take them.
+    /// `is_filtered` says that the records which the source's later tombstones delete were left out.
+    pub fn is_unsafe(&self, own: Compaction, is_filtered: bool) -> bool {
+        // Compaction drops a transaction from the index together with its aborted records.
+        let end = self.offsets.end;
+        let revives_aborted = self.has_transactions && own.started_before > end && self.source.finished_before < end;
+        self.may_add_records && (revives_aborted || (!is_filtered && self.may_revive_keys(own)))
     }
 }
 
@@ -108,6 +115,7 @@ impl GapHistory {
             finished_before: cleaned.unwrap_or_default().max(self.tombstones_removed_before),
             tombstones_removed_before: self.tombstones_removed_before,
             copied_before: self.copied_before,
+            may_differ: false,
         }
     }
 
@@ -144,13 +152,9 @@ impl GapHistory {
     pub fn note_fill(&mut self, fill: &Fill, own: Compaction, log_start: Offset) {
         let (Range { start, end }, source) = (fill.offsets.clone(), fill.source);
         let removed_before = source.tombstones_removed_before.min(end);
-        let lacks_tombstone = fill.has_gap && start > log_start && removed_before > start.max(own.finished_before);
-        let revives_key = (!fill.is_filtered && fill.may_revive_keys(own))
-            || (fill.may_source_differ && own.tombstones_removed_before > start);
-        // Compaction drops a transaction from the index together with its aborted records.
-        let revives_aborted = fill.has_transactions && own.started_before > end && source.finished_before < end;
-        self.may_differ |= lacks_tombstone || (fill.may_add_records && (revives_key || revives_aborted));
         if fill.has_gap {
+            let lacks_tombstone = start > log_start && removed_before > start.max(own.finished_before);
+            self.may_differ |= lacks_tombstone || source.may_differ;
             self.note_compaction(source.started_before, removed_before);
         }
     }

@@ -264,6 +264,23 @@ def test_a_repair_from_a_replica_that_never_compacted_brings_no_deleted_key_back
     assert set(table(cluster, "t", 2)) == {"first", "second", "third", "churn"}
 
 
+def test_a_repair_takes_no_deleted_key_from_a_replica_that_missed_its_tombstone(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_tombstone_hold_max_ms=0, **PROPERTIES).start()
+    cluster.create_topic("t", [[1, 2]], **EAGER)
+    write(cluster, "t", gone="old", kept="old")
+    cluster[2].stop()
+    write(cluster, "t", churn="x")
+    write(cluster, "t", gone=None)
+    compact_until_expired(cluster, "t", [1])
+    cluster.start().wait_for_isr("t")
+    cluster[1].stop()
+    min(cluster[1].partition_dir("t").glob("*.log")).unlink()
+    cluster.start()
+    wait_for(lambda: not health(cluster[1])["replica_faults"] and warnings(cluster[1]), "the repair ends", 60)
+    assert {("t-0", "may_differ"), ("t-0", "records_lost")} <= set(warnings(cluster[1]))
+    assert not values(cluster[1], "t", "gone") and values(cluster[2], "t", "kept")
+
+
 @pytest.mark.parametrize("decision", ["rebuild", "accept"])
 def test_a_replica_that_was_away_beyond_the_hold_keeps_its_log_and_leads_last(make_cluster, decision):
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_tombstone_hold_max_ms=0, **PROPERTIES).start()

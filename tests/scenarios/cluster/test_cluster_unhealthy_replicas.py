@@ -338,6 +338,29 @@ def test_the_wait_of_readers_also_ends_for_a_segment_that_vanished_under_the_lea
     wait_for_repair(cluster.start(), "t")
 
 
+def test_the_wait_of_consumers_also_ends_for_a_torn_segment(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_repair_reader_wait_ms=0).start()
+    segments = with_segments(cluster, "t", replicas=[1, 2])
+    cluster[2].stop()
+    cluster[1].stop()
+    DAMAGE["short-segment"](segments)
+    cluster[1].start()
+    assert read(cluster, "t") == RECORDS[:3] + RECORDS[4:]
+    wait_for_repair(cluster.start(), "t")
+
+
+def test_an_accepted_torn_segment_of_an_only_replica_stays_readable_and_accepted(make_cluster):
+    cluster = make_cluster(CORELOG, controllers=[CORELOG]).start()
+    segments = with_segments(cluster, "t", replicas=[1])
+    cluster[1].stop()
+    DAMAGE["short-segment"](segments)
+    assert read(cluster.start(), "t") == RECORDS[:3] + RECORDS[4:]
+    wait_for(lambda: warnings(cluster[1]) == [("t-0", "records_lost")], "the warning", 30)
+    replica(cluster[1], "--accept", "t-0")
+    cluster[1].restart()
+    assert read(cluster, "t") == RECORDS[:3] + RECORDS[4:] and not warnings(cluster[1])
+
+
 def test_a_coordinator_that_skipped_a_hole_loads_again_after_the_repair(make_cluster):
     properties = {"offsets_topic_num_partitions": 1, "offsets_topic_replication_factor": 2, "log_cleaner_enable": "false"}
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_repair_reader_wait_ms=0, **properties).start()
@@ -409,6 +432,20 @@ def test_a_repair_does_not_fill_the_disk_with_segments_that_were_removed_to_make
     assert read(cluster, "t")[: len(RECORDS)] == RECORDS
     replica(cluster[1], "--accept", "t-0")
     wait_for(lambda: not health(cluster[1])["replica_faults"], "the repair ends", 30)
+
+
+@pytest.mark.loop_mount
+def test_the_oldest_segments_take_at_most_half_of_the_free_bytes_when_they_are_fetched_again(disk, make_cluster):
+    cluster = start_with_disk(make_cluster(CORELOG, CORELOG, controllers=[CORELOG]), disk)
+    with_segments(cluster, "t", replicas=[1, 2])
+    for _ in range(disk.free_bytes() * 2 // 3 // len(RECORDS[0])):
+        write(cluster, "t", RECORDS[0])
+    cluster[1].stop()
+    for segment in sorted(cluster[1].partition_dir("t").glob("*.log"))[:-1]:
+        remove(segment)
+    cluster.start()
+    wait_for(lambda: "more free bytes" in str(health(cluster[1])), lambda: f"the warning: {health(cluster[1])}", 60)
+    assert metric(cluster[1], "corelog_replica_repaired_bytes_total") < 16 << 20
 
 
 @pytest.mark.loop_mount

@@ -44,6 +44,7 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     eventually(|| cluster.converged()).await;
     if situation.is_drill() {
         let _preserving = runtime::spawn(check_preservation(cluster.clone()));
+        let _ordering = runtime::spawn(order_rebuilds(cluster.clone()));
         drills::run(&cluster, situation).await;
         cluster.finish();
     } else {
@@ -160,6 +161,13 @@ async fn check_preservation(cluster: Rc<Cluster>) {
     loop {
         pause(200..600).await;
         preservation::check(&cluster);
+    }
+}
+
+async fn order_rebuilds(cluster: Rc<Cluster>) {
+    loop {
+        runtime::sleep(Duration::from_secs(3)).await;
+        cluster.brokers().iter().for_each(|node| node.order_requested_rebuilds());
     }
 }
 

@@ -13,6 +13,7 @@ pub fn reported_compaction(data: &PartitionData) -> Option<Compaction> {
         finished_before: Offset(data.compaction_finished_before),
         tombstones_removed_before: Offset(data.tombstones_removed_before),
         copied_before: Offset(data.gaps_copied_before),
+        may_differ: data.may_differ,
     })
 }
 
@@ -27,7 +28,7 @@ pub fn assumed_compaction(log: &Log, high_watermark: Offset, now: Now) -> Compac
         started_before: estimate(gaps.compacted_before),
         finished_before,
         tombstones_removed_before: if is_recent { Offset::ZERO } else { finished_before },
-        copied_before: Offset::ZERO,
+        ..Compaction::default()
     }
 }
 

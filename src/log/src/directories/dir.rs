@@ -161,7 +161,7 @@ impl LogDir {
         if let Some(missing) = journal::replay(path, &lock).map_err(io)?.describe_missing() {
             tracing::info!(dir = %path.display(), "replayed the journal, because {missing}");
         }
-        // Those leave no copy, and neither does a restore.
+        // Apache Kafka, older releases and a restore write no copy of the log start offsets.
         let had_foreign_crash =
             !fs::exists(&path.join(LogStartsCopy.name())) && !fs::exists(&path.join(CLEAN_SHUTDOWN));
         let checkpoints = read_checkpoints(path, had_foreign_crash).map_err(io)?;

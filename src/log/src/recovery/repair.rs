@@ -48,6 +48,11 @@ impl Hole {
     pub fn damaged_bytes(&self) -> u64 {
         self.bytes.end - self.bytes.start
     }
+
+    /// Whether batches have exactly its offsets and size, so that they are the ones that it had.
+    pub fn fits(&self, offsets: &Range<Offset>, len: usize) -> bool {
+        *offsets == self.offsets && len as u64 == self.damaged_bytes()
+    }
 }
 
 /// One segment under repair. It borrows nothing of the log.
@@ -200,11 +205,11 @@ impl SegmentRepair {
     }
 
     /// The free bytes that the disk lacks for `growth` bytes that the old segment did not have. A little always fits.
-    pub fn missing_room_to_grow(&self, growth: u64) -> io::Result<u64> {
+    pub fn missing_room_to_grow(&self, growth: u64, reserve_min: u64) -> io::Result<u64> {
         let (free, total) = fs::free_and_total_bytes(&self.dir)?;
         let reserve = RESERVE_BYTES_MAX.min(total / 10);
-        // The old copy of these goes at the end.
-        Ok(if growth < reserve / 100 { 0 } else { reserve.saturating_sub(free + self.copied) })
+        // The copied bytes become free again with the old segment.
+        Ok(if growth < reserve / 100 { 0 } else { reserve.max(reserve_min).saturating_sub(free + self.copied) })
     }
 
     pub fn is_full(&self) -> bool {
@@ -367,7 +372,7 @@ impl SegmentRepair {
         // The old entries know of batches that may be gone.
         let mut aborted = txn_rebuild::read_or_empty(&self.dir, self.segment.base)?;
         aborted.extend(txn_rebuild::aborted_in(output.scan(), &self.dir, earlier, &snapshots, base)?);
-        // Without a commit marker that is lost, the next abort would seem to begin too early.
+        // If a hole took a commit marker, the rebuilt entry of the next abort begins too early. The old entry wins then.
         aborted.sort_by_key(|txn| (txn.last, self.unfilled.is_empty().then_some(txn.first)));
         aborted.dedup_by_key(|txn| txn.last);
         aborted.into_iter().for_each(|txn| output.aborted(txn));

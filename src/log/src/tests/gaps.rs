@@ -10,7 +10,7 @@ fn compaction(finished: i64, removed: i64) -> Compaction {
         started_before: Offset(finished),
         finished_before: Offset(finished),
         tombstones_removed_before: Offset(removed),
-        copied_before: Offset::ZERO,
+        ..Compaction::default()
     }
 }
 
@@ -42,30 +42,25 @@ fn a_copy_needs_the_tombstones_for_the_values_that_its_sources_still_had() {
 }
 
 #[test]
-fn a_repair_reports_a_source_that_is_compacted_too_differently() {
-    for (own, source, has_transactions, differs) in [
-        (compaction(50, 40), compaction(50, 40), true, false),
-        (compaction(20, 0), compaction(90, 80), true, false),
-        (compaction(10, 0), compaction(90, 10), false, false),
+fn a_repair_refuses_a_source_with_deleted_records_and_reports_one_without_tombstones() {
+    let (safe, differs, is_unsafe) = ((false, false), (true, false), (false, true));
+    for (own, source, has_transactions, expected) in [
+        (compaction(50, 40), compaction(50, 40), true, safe),
+        (compaction(20, 0), compaction(90, 80), true, safe),
+        (compaction(10, 0), compaction(90, 10), false, safe),
         // The hole may have held the tombstone for an earlier value.
-        (compaction(10, 0), compaction(90, 11), false, true),
+        (compaction(10, 0), compaction(90, 11), false, differs),
+        (compaction(0, 0), Compaction { may_differ: true, ..compaction(0, 0) }, false, differs),
         // The source has values whose tombstones are gone here.
-        (compaction(50, 40), compaction(39, 0), false, true),
-        (compaction(50, 0), compaction(0, 0), false, false),
-        (compaction(50, 0), compaction(0, 0), true, true),
+        (compaction(50, 40), compaction(39, 0), false, is_unsafe),
+        (compaction(50, 0), compaction(0, 0), false, safe),
+        (compaction(50, 0), compaction(0, 0), true, is_unsafe),
     ] {
-        let fill = Fill {
-            offsets: Offset(10)..Offset(20),
-            source,
-            has_gap: true,
-            may_add_records: true,
-            has_transactions,
-            is_filtered: false,
-            may_source_differ: false,
-        };
+        let fill =
+            Fill { offsets: Offset(10)..Offset(20), source, has_gap: true, may_add_records: true, has_transactions };
         let mut gaps = GapHistory::default();
         gaps.note_fill(&fill, own, Offset::ZERO);
-        assert_eq!(gaps.may_differ, differs, "{own:?} {fill:?}");
+        assert_eq!((gaps.may_differ, fill.is_unsafe(own, false)), expected, "{own:?} {fill:?}");
     }
 }
 
@@ -121,23 +116,4 @@ fn a_file_of_version_0_is_read() {
     let gaps = GapHistory::read(dir.path()).unwrap();
     assert_eq!((gaps.compacted_before, gaps.may_differ, gaps.held_bytes), (Offset(50), false, 9));
     assert!(gaps.is_lost(&(Offset(3)..Offset(5))));
-}
-
-#[test]
-fn a_source_that_may_have_missed_a_tombstone_inside_the_hole_passes_on_its_warning() {
-    for may_source_differ in [false, true] {
-        let fill = Fill {
-            offsets: Offset(0)..Offset(20),
-            source: Compaction::default(),
-            has_gap: false,
-            may_add_records: true,
-            has_transactions: false,
-            is_filtered: false,
-            may_source_differ,
-        };
-        let mut gaps = GapHistory::default();
-        gaps.note_compaction(Offset(20), Offset(7));
-        gaps.note_fill(&fill, gaps.compaction(None), Offset::ZERO);
-        assert_eq!(gaps.may_differ, may_source_differ);
-    }
 }

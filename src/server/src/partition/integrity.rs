@@ -129,9 +129,14 @@ impl Partition {
         matches!(self.integrity.state.gaps.get(), Gaps::Refused | Gaps::RefusedToFollowers)
     }
 
-    /// Whether the operator knows that records from `offset` on are lost, and no repair will bring them back.
+    /// Whether the operator has been told of damage at `offset`, and consumers need not wait for a repair.
     pub(super) fn is_loss_reported(&self, offset: Offset) -> bool {
-        !self.refuses_gaps() && self.with_log(|log| offset < log.gaps().unaccepted_loss_before)
+        self.with_log(|log| match self.integrity.state.gaps.get() {
+            Gaps::RefusedToFollowers => true,
+            Gaps::Refused if log.is_damaged() => false,
+            Gaps::Accepted | Gaps::Reported if offset < log.gaps().unaccepted_loss_before => true,
+            _ => log.gaps().is_lost(&(offset..offset.plus(1))),
+        })
     }
 
     pub fn accepts_gaps(&self) -> bool {

@@ -15,12 +15,36 @@ pub(super) enum Obstacle {
     Temporary,
     /// The disk has no room for the new segment.
     NoRoom,
+    /// The source is less compacted, and its batches could bring back deleted or aborted records.
+    UnsafeSource,
     /// The leader does not serve a repair.
     LeaderRefuses,
     /// Only a copy of the leader's whole log helps.
     NeedsRebuild,
     /// The log was closed or truncated, or the broker stops.
     Ended,
+}
+
+impl Obstacle {
+    /// Whether another replica may have the records, but this one cannot take them.
+    pub fn needs_operator(self) -> bool {
+        matches!(self, Self::NoRoom | Self::UnsafeSource | Self::LeaderRefuses)
+    }
+
+    /// The cause of the warning `repair`.
+    pub fn advice(self) -> Option<&'static str> {
+        match self {
+            Self::UnsafeSource => Some(
+                "the other replica's batches could bring back deleted or aborted records, so the repair waits until it \
+                 reports them compacted, which a Java broker never does. `corelog replica --rebuild` copies the leader's log",
+            ),
+            Self::LeaderRefuses => Some(
+                "the leader refuses the repair: the brokers may not READ the topic, or only its remote tier has the records. \
+                 `corelog replica --rebuild` copies its log",
+            ),
+            _ => None,
+        }
+    }
 }
 
 /// What one replica has for a hole.

@@ -12,6 +12,7 @@ use corelog_cluster::replication::ReplicaFault;
 use corelog_log::directories::dir::{DirState, state_of};
 use corelog_log::recovery::loss::Loss;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
+use corelog_record::BatchHeader;
 use corelog_ring::{errno, retry, runtime};
 use std::io;
 use std::ops::Range;
@@ -122,19 +123,24 @@ pub async fn verify_suspects(shard: Rc<Shard>) {
 async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end }: Range<Offset>) {
     let Some(partition) = shard.partition(&id) else { return };
     let name = &partition.name;
-    let cause = match partition.verify(offset).await {
+    let (gap_end, cause) = match partition.verify(offset).await {
         Verdict::Unknown => return,
         Verdict::Intact(next) => return partition.suspect(next..end),
-        Verdict::Gap(next) => {
-            if shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() == 1)) {
-                // Otherwise the next reader would bring back a warning that the operator has accepted.
-                drop(partition.update_gaps(|gaps| gaps.note_lost(offset..next)).await);
-            }
-            format!("the records from offset {offset} to {next} are missing")
-        }
         Verdict::Compacted => return partition.set_gaps(Gaps::Accepted),
-        Verdict::Damaged(why) => format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()),
+        Verdict::Gap(next) => (Some(next), format!("the records from offset {offset} to {next} are missing")),
+        Verdict::Damaged(why) => {
+            (None, format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()))
+        }
     };
+    if shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() == 1))
+        && let Some(next) = if gap_end.is_some() { gap_end } else { end_of_damage(&partition, offset).await }
+    {
+        // Otherwise the next reader would bring back a warning that the operator has accepted.
+        if partition.with_log(|log| log.gaps().is_lost(&(offset..next))) {
+            return partition.suspect(next..end);
+        }
+        drop(partition.update_gaps(|gaps| gaps.note_lost(offset..next)).await);
+    }
     let is_open = shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, &partition));
     if is_open && !shard.is_member() {
         let segment_end = partition.with_log(|log| log.repair_segment(offset).end());
@@ -145,4 +151,10 @@ async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end 
         partition.set_unrepaired(None);
         set_fault(shard, id, name, ReplicaFault::Damaged, cause);
     }
+}
+
+/// Where the next intact batch begins, if none holds `offset`.
+async fn end_of_damage(partition: &Partition, offset: Offset) -> Option<Offset> {
+    let (records, _) = partition.read_intact(offset).await.ok()?;
+    BatchHeader::of(&records).map(BatchHeader::base_offset).filter(|next| *next > offset)
 }

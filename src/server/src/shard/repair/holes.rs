@@ -11,7 +11,7 @@ use crate::partition::{Gaps, Partition};
 use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
 use crate::shard::maintenance::cleaner::wake_cleaner;
-use crate::shard::maintenance::tombstones::compaction_of;
+use crate::shard::maintenance::tombstones::{compaction_of, report_difference};
 use crate::shard::remote::verify_before;
 use crate::shard::replicas::{Job, Lease, WarningKind, report_loss};
 use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition};
@@ -56,6 +56,9 @@ struct Repairer {
     compaction: Compaction,
     /// Of the log, when the repair began.
     initial_bytes: u64,
+    /// The oldest segments were missing.
+    lacks_start: bool,
+    fetched_bytes: Cell<u64>,
     /// The empty segment that stands for the rest of a long hole.
     added_segment: Cell<Option<Offset>>,
 }
@@ -72,15 +75,13 @@ pub(super) fn start(shard: &Rc<Shard>, partition: &Rc<Partition>) {
             name,
             lease,
             compaction,
-            initial_bytes: bytes_of(partition),
+            initial_bytes: partition.with_log(|log| log.size_bytes()),
+            lacks_start: partition.with_log(|log| log.segment_sizes().next().is_some_and(|(_, size)| size == 0)),
+            fetched_bytes: Cell::new(0),
             added_segment: Cell::new(None),
         };
         runtime::spawn_background(async move { _ = repairer.run().await }).detach();
     }
-}
-
-fn bytes_of(partition: &Partition) -> u64 {
-    partition.with_log(|log| log.segment_sizes().map(|(_, size)| size).sum())
 }
 
 impl Repairer {
@@ -137,20 +138,18 @@ impl Repairer {
 
     /// Runs rounds until no segment is left.
     async fn repair_all(&self) -> Result<(), Obstacle> {
-        const REFUSED: &str = "the leader refuses the repair: the brokers may not READ the topic, or only its remote tier has the \
-                               records. `corelog replica --rebuild` copies its log";
         let mut pending = self.partition()?.with_log(|log| Vec::from_iter(log.segment_sizes().map(|(base, _)| base)));
         let (mut pause, mut is_first) = (RETRY_MIN, true);
         while let (Some(obstacle), took) = self.round(&mut pending).await? {
             self.note_pending(&pending)?;
             let (others, leader, is_last_leader) = self.replicas();
+            if let Some(advice) = obstacle.advice() {
+                self.shard.shared.log_warnings.set(WarningKind::Repair, self.id, &self.name, advice);
+            }
             match obstacle {
                 _ if others.is_empty() => return Err(Obstacle::Ended),
                 Obstacle::NeedsRebuild if leader.is_some() => {
                     return self.advance(ReplicaFault::NeedsRebuild).and(Err(Obstacle::Ended));
-                }
-                Obstacle::LeaderRefuses => {
-                    _ = self.shard.shared.log_warnings.set(WarningKind::Repair, self.id, &self.name, REFUSED)
                 }
                 Obstacle::AbsentReplica if leader.is_some() || is_last_leader => {
                     self.advance(ReplicaFault::AwaitingReplica)?
@@ -193,7 +192,7 @@ impl Repairer {
     /// Compaction and uploads wait for the repair. True once that has made the log grow by more than its disk has left.
     async fn threatens_disk(&self) -> Result<bool, Obstacle> {
         let partition = self.partition()?;
-        let growth = bytes_of(&partition).saturating_sub(self.initial_bytes);
+        let growth = partition.with_log(|log| log.size_bytes()).saturating_sub(self.initial_bytes);
         let dir =
             partition.with_log(|log| (log.config().compact || log.config().tiered.is_some()).then(|| log.shared_dir()));
         let Some(dir) = dir.filter(|_| growth >= THREATENING_GROWTH_MIN) else { return Ok(false) };
@@ -326,16 +325,23 @@ impl Repairer {
             // The next start removes what stays.
             drop(runtime::blocking(move || locked(&segment).abandon()).await);
         }
-        if matches!(rewritten, Err(Obstacle::AbsentReplica | Obstacle::NoRoom | Obstacle::LeaderRefuses))
+        if rewritten.is_err_and(|it| it == Obstacle::AbsentReplica || it.needs_operator())
             && self.on(segment, SegmentRepair::has_vanished).await?
         {
             // Readers can skip an empty segment when their wait is over, and the next round finds the same hole.
             self.replace(segment).await?;
         }
-        if matches!(rewritten, Err(Obstacle::NoRoom | Obstacle::LeaderRefuses)) && self.is_loss_accepted() {
+        if rewritten.is_err_and(Obstacle::needs_operator) && (self.is_loss_accepted() || self.threatens_disk().await?) {
             let (partition, holes) = (self.partition()?, locked(segment).holes.clone());
+            let update = partition.update_gaps(|gaps| {
+                gaps.may_differ |= !self.is_loss_accepted();
+                holes.into_iter().for_each(|hole| gaps.note_lost(hole.offsets));
+            });
             // On a full disk this fails, and a restart finds the holes again.
-            drop(partition.update_gaps(|gaps| holes.into_iter().for_each(|hole| gaps.note_lost(hole.offsets))).await);
+            if update.await.is_err() && !self.is_loss_accepted() {
+                return rewritten;
+            }
+            report_difference(&self.shard, &partition);
             return Ok(());
         }
         rewritten
@@ -379,6 +385,7 @@ impl Repairer {
         if fetched_bytes > 0 || locked(segment).has_bad_file {
             self.copy_until(segment, None).await?;
             self.replace(segment).await?;
+            self.fetched_bytes.update(|sum| sum + fetched_bytes as u64);
             self.shard.shared.replica_faults.repaired_bytes.fetch_add(fetched_bytes as u64, Relaxed);
             tracing::info!(topic = %name.topic, partition = %name, file = %file.display(), "repaired the segment with {fetched_bytes} bytes from other replicas");
         } else {

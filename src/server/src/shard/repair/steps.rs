@@ -139,7 +139,7 @@ async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition)
     let order = faults.order(&id);
     // The deleted keys of such a log would count as missing. Any other old log is compared with the new one.
     let is_unwanted = order == Some(ReplicaOrder::Rebuild)
-        && partition.as_ref().is_some_and(|it| it.with_log(|log| log.gaps().may_differ));
+        && partition.as_ref().is_some_and(|it| it.with_log(|log| log.gaps().may_differ && log.config().compact));
     lease.granted().await;
     if let Some(partition) = partition {
         faults.advance(&id, ReplicaFault::NeedsRebuild);

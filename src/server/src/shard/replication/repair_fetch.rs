@@ -128,7 +128,7 @@ pub async fn read_for_repair(shard: Rc<Shard>, id: TopicIdPartition, offset: Off
         compaction.started_before = Offset::ZERO;
     }
     if partition.with_log(|log| log.gaps().may_differ) {
-        compaction.finished_before = Offset::ZERO;
+        (compaction.may_differ, compaction.finished_before) = (true, Offset::ZERO);
     }
     let mut is_from_stray_log = false;
     let read = match read.map(|(records, _)| records) {
@@ -148,7 +148,7 @@ pub async fn read_for_repair(shard: Rc<Shard>, id: TopicIdPartition, offset: Off
     };
     if is_from_stray_log {
         // The log's compaction says nothing about those records, and their tombstones may be missing.
-        compaction = Compaction::default();
+        compaction = Compaction { may_differ: partition.with_log(|log| log.config().compact), ..Compaction::default() };
     }
     let last_stable_offset =
         if partition.with_log(|log| log.is_damaged() || (is_from_stray_log && log.config().compact)) {

@@ -23,8 +23,6 @@ struct Source {
     filling: Option<Filling>,
     records: Bytes,
     compaction: Compaction,
-    /// It may have keys whose tombstones it has missed.
-    may_differ: bool,
 }
 
 impl Repairer {
@@ -37,45 +35,47 @@ impl Repairer {
     ) -> Result<(usize, i64), Obstacle> {
         let (mut wanted, mut bytes, mut lost) = (hole.offsets.clone(), 0, 0);
         // Asking comes first: most rounds that wait for a replica end here.
-        let mut next = self.fetch(segment, &wanted, may_be_compacted).await?;
+        let mut next = self.fetch(segment, hole, &wanted, may_be_compacted).await?;
         self.copy_until(segment, Some(hole)).await?;
         let (mut deleted_keys, mut read_from) = (None, None);
         while !wanted.is_empty() {
-            let (Source { broker, filling, records, compaction, may_differ }, is_gap_lost) = next;
+            let (Source { broker, filling, records, compaction }, is_gap_lost) = next;
             let Filling { offsets, len, lacks_records, has_transactions } = filling.unwrap_or(Filling {
                 offsets: wanted.end..wanted.end,
                 len: 0,
                 lacks_records: false,
                 has_transactions: false,
             });
-            let mut fill = Fill {
+            let fill = Fill {
                 offsets: hole.offsets.clone(),
                 source: compaction,
                 has_gap: lacks_records || offsets.start > wanted.start,
                 may_add_records: len > 0 && (bytes + len) as u64 > hole.damaged_bytes(),
                 has_transactions,
-                is_filtered: false,
-                may_source_differ: may_differ,
             };
             // The first batches of a long hole fit into its bytes, whatever they hold.
-            let is_same_size = offsets == hole.offsets && len as u64 == hole.damaged_bytes();
+            let is_same_size = hole.fits(&offsets, len);
             let needs_filter = len > 0 && !is_same_size && fill.may_revive_keys(self.compaction);
             if let Some(source) = broker.filter(|_| needs_filter && read_from != broker) {
                 (deleted_keys, read_from) = (self.read_tombstones(segment, source, &fill).await?, broker);
                 // Meanwhile the source may have removed a value of these batches, and its tombstone.
-                next = self.fetch(segment, &wanted, may_be_compacted).await?;
+                next = self.fetch(segment, hole, &wanted, may_be_compacted).await?;
                 continue;
             }
             if fill.may_add_records {
                 let growth = (bytes + len) as u64;
-                self.check_room(segment, move |segment| segment.missing_room_to_grow(growth)).await?;
+                // An operator may have removed the oldest segments to make room.
+                let reserve = if self.lacks_start { self.fetched_bytes.get() + growth } else { 0 };
+                self.check_room(segment, move |segment| segment.missing_room_to_grow(growth, reserve)).await?;
             }
             let keys = deleted_keys.clone().filter(|_| needs_filter && read_from == broker);
             let append = move |segment: &mut SegmentRepair| {
                 let filtered = keys.and_then(|keys| keys.filter(&records[..len]));
                 segment.append(filtered.as_deref().unwrap_or(&records[..len])).map(|()| filtered.is_some())
             };
-            fill.is_filtered = self.on(segment, append).await?;
+            if fill.is_unsafe(self.compaction, self.on(segment, append).await?) {
+                return Err(Obstacle::UnsafeSource);
+            }
             self.record(&fill, is_gap_lost).await?;
             bytes += len;
             lost += if is_gap_lost { offsets.start.since(wanted.start) } else { 0 };
@@ -89,7 +89,7 @@ impl Repairer {
                 self.end_segment_at(segment, wanted.start).await?;
                 break;
             }
-            next = self.fetch(segment, &wanted, may_be_compacted).await?;
+            next = self.fetch(segment, hole, &wanted, may_be_compacted).await?;
         }
         if lost > 0 {
             locked(segment).leave_unfilled(hole.clone());
@@ -120,9 +120,8 @@ impl Repairer {
         let mut rest = fill.offsets.end..Offset(i64::MAX);
         while keys.needs(rest.start) {
             let records = match self.unless_ended(repair_fetch::ask(&self.shard, source, self.id, &rest)).await? {
-                // A log that may differ reports no finished compaction.
                 Answer::Records { records, is_healthy: true, compaction }
-                    if compaction.is_none_or(|it| it.tombstones_removed_before <= it.finished_before) =>
+                    if compaction.is_none_or(|it| !it.may_differ) =>
                 {
                     records
                 }
@@ -144,7 +143,12 @@ impl Repairer {
         let start = partition.start_offset();
         if is_lost && !self.is_loss_accepted() && !partition.with_log(|log| log.gaps().is_lost(&fill.offsets)) {
             let Range { start, end } = fill.offsets;
-            let cause = format!("some records between offset {start} and {end} are on no replica that answers");
+            let place = if fill.source.may_differ {
+                "only in a log that may have deleted keys"
+            } else {
+                "on no replica that answers"
+            };
+            let cause = format!("some records between offset {start} and {end} are {place}");
             report_loss(&self.shard, &partition, Some(end), cause);
         }
         let update = partition.update_gaps(|gaps| {
@@ -187,10 +191,12 @@ impl Repairer {
     async fn fetch(
         &self,
         segment: &Segment,
+        hole: &Hole,
         wanted: &Range<Offset>,
         may_be_compacted: bool,
     ) -> Result<(Source, bool), Obstacle> {
         let ((others, leader, _), mut search) = (self.replicas(), Search::new(wanted.clone(), may_be_compacted));
+        let mut has_skipped_source = false;
         for broker in others.into_iter().map(Some).chain([None]).filter(|_| !wanted.is_empty()) {
             let answer = if let Some(broker) = broker {
                 self.unless_ended(repair_fetch::ask(&self.shard, broker, self.id, wanted)).await?
@@ -199,13 +205,23 @@ impl Repairer {
                 Answer::Records { records: own.map_err(|_| Obstacle::Temporary)?, is_healthy: false, compaction: None }
             };
             let is_leader = leader.is_some() && leader == broker;
-            let (offer, source) = offer_of(answer, &locked(segment), wanted, (is_leader, may_be_compacted));
+            let (offer, mut source) = offer_of(answer, &locked(segment), wanted, (is_leader, may_be_compacted));
+            source.compaction.may_differ &= !source.filling.as_ref().is_some_and(|it| hole.fits(&it.offsets, it.len));
+            let removed_before =
+                self.compaction.tombstones_removed_before.max(source.compaction.tombstones_removed_before);
+            if source.compaction.may_differ && removed_before > hole.offsets.start {
+                // No replica has the tombstones that would tell its deleted keys from the others.
+                has_skipped_source |= source.filling.is_some();
+                continue;
+            }
             if let Some(source) = search.add(offer, is_leader, Source { broker, ..source })? {
                 return Ok((source, false));
             }
         }
         let must_end = !wanted.is_empty() && self.threatens_disk().await?;
-        Ok((search.finish(self.is_loss_accepted() || must_end)?.unwrap_or_default(), true))
+        let mut source = search.finish(self.is_loss_accepted() || must_end)?.unwrap_or_default();
+        source.compaction.may_differ |= has_skipped_source && !self.is_loss_accepted();
+        Ok((source, true))
     }
 }
 
@@ -220,10 +236,6 @@ fn offer_of(
         Answer::Refused => return (Offer::Refused, Source::default()),
         Answer::Unknown => return (Offer::Unknown, Source::default()),
     };
-    // Such a log reports no finished compaction, and a stray log reports none at all.
-    let may_differ = compaction.is_some_and(|it| {
-        it.tombstones_removed_before > it.finished_before || (!is_healthy && it == Compaction::default())
-    });
     // Apache Kafka and older releases do not say how far they have compacted.
     let assumed = if may_be_compacted && is_healthy { wanted.end } else { Offset::ZERO };
     let compaction = compaction.unwrap_or(Compaction {
@@ -237,8 +249,10 @@ fn offer_of(
     let is_strict = filling.is_none() || (is_leader && is_healthy && !may_be_compacted);
     let offer = match filling.as_ref().map(|it| it.offsets.start).or(after_hole) {
         _ if is_strict && segment.is_contradicted_by(&records, wanted) => Offer::OtherEpochs { is_healthy },
+        // Its gaps may be holes that its own repair has left.
+        Some(from) if compaction.may_differ => Offer::Batches { from, compacted_before: Offset::ZERO },
         Some(from) => Offer::Batches { from, compacted_before: compaction.started_before },
         None => Offer::Nothing,
     };
-    (offer, Source { broker: None, filling, records, compaction, may_differ })
+    (offer, Source { broker: None, filling, records, compaction })
 }
