@@ -82,14 +82,14 @@ impl Log {
     /// [`Self::complete_mend`]: a compacted segment has the name of one that it replaces.
     pub fn begin_mend(&mut self) -> Option<Mending> {
         while let Some(base) = self.suspects.first() {
-            let closed = self.closed_segments().into_iter().find(|segment| segment.base == base);
+            let closed = self.closed_index_of(base).map(|at| &self.segments[at]);
             match closed.filter(|_| !self.is_offline() && !self.is_replacing()) {
                 // The active segment's indexes are written by whoever appends; a start makes them anew.
                 None => self.suspects.remove(base),
                 Some(segment) => {
                     let (dir, generation) = (self.shared_dir(), self.generation());
                     let interval = self.config().index_interval_bytes;
-                    return Some(Mending { dir, base, size: segment.size, interval, generation });
+                    return Some(Mending { dir, base, size: segment.written.size, interval, generation });
                 }
             }
         }
@@ -102,15 +102,18 @@ impl Log {
         self.suspects.remove(job.base);
         let mended = mended?;
         let same = self.generation() == job.generation;
-        let last = self.segments.len() - 1;
-        let mut closed = self.segments.iter_mut().take(last);
-        let Some(segment) = closed.find(|s| same && s.base == job.base && s.written.size == job.size) else {
+        let closed = self.closed_index_of(job.base).and_then(|at| self.segments.get_mut(at));
+        let Some(segment) = closed.filter(|s| same && s.written.size == job.size) else {
             return Some(job);
         };
         segment.offset_index = Index::on_disk(mended.offset_entries);
         segment.time_index = Index::on_disk(mended.time_entries);
         self.hints.clear();
         None
+    }
+
+    fn closed_index_of(&self, base: Offset) -> Option<usize> {
+        self.segments.binary_search_by_key(&base, |s| s.base).ok().filter(|at| at + 1 < self.segments.len())
     }
 }
 

@@ -411,7 +411,8 @@ impl ProducerReplay {
     /// Adds all batches of `segments`.
     pub fn read(&mut self, dir: &Path, segments: &[Segment]) -> io::Result<()> {
         let from = self.from;
-        for segment in segments.iter().filter(|s| s.written.next > from && s.written.size > 0) {
+        let first = segments.partition_point(|s| s.base <= from).saturating_sub(1);
+        for segment in segments[first..].iter().filter(|s| s.written.next > from && s.written.size > 0) {
             let mut scanner = Scanner::open(&segment.path(dir), segment.written.size)?;
             while let Some(Ok(batch)) = scanner.next()? {
                 self.add(&batch);

@@ -36,6 +36,8 @@ struct Loader<'a> {
     recovery: Recovery,
     /// The segments that are not loaded yet.
     rest: BTreeMap<Offset, FoundSegment>,
+    /// The producer snapshots, ascending.
+    snapshots: Vec<Offset>,
     kept: Remover<'a>,
     splits: usize,
     /// The gap before this segment was inside the previous one.
@@ -51,7 +53,9 @@ pub(super) fn load_segments(
     progress: &dyn Fn(u64) -> io::Result<()>,
 ) -> io::Result<(VecDeque<Segment>, bool)> {
     let kept = Remover::new(&log.dir, &log.partition, Disposal::Keep(Cause::Damage));
-    let mut loader = Loader { log, recovery, rest: log.found.segments.clone(), kept, splits: 0, last_overflow: None };
+    let snapshots = Vec::from_iter(log.found.snapshots.iter().copied());
+    let mut loader =
+        Loader { log, recovery, rest: log.found.segments.clone(), snapshots, kept, splits: 0, last_overflow: None };
     // Most logs have one segment, and the first push would reserve four.
     let mut segments = VecDeque::with_capacity(loader.rest.len().max(1));
     // `gap_after` counts the segments before the first gap that compaction does not explain.
@@ -170,13 +174,8 @@ impl Loader<'_> {
             let next = self.rest.iter().find(|(_, found)| found.size > 0).map(|(base, _)| *base).or(next);
             let may_lack_markers = has_hole || self.log.found.has_damage_marker || next > Some(segment.written.next);
             let flushed_before = is_flushed.then(|| next.filter(|_| may_lack_markers).unwrap_or_default());
-            txn_rebuild::rebuild(
-                dir,
-                segment,
-                before,
-                &Vec::from_iter(self.log.found.snapshots.iter().copied()),
-                flushed_before,
-            )?;
+            let snapshots = &self.snapshots[..self.snapshots.partition_point(|offset| *offset <= segment.base)];
+            txn_rebuild::rebuild(dir, segment, before, snapshots, flushed_before)?;
         }
         if !is_trusted_next_time {
             return write_index_tails(segment, dir);

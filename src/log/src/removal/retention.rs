@@ -84,16 +84,27 @@ impl AgeLook {
                 None => indexed,
             };
             let is_missing = !fs::exists(&FileKind::Log.path(&self.dir, base));
-            // Other replicas may have a missing segment, so it expires by the time of its file, or with the next one.
-            for missing in ages.iter_mut().rev().take_while(|age| age.is_missing) {
-                missing.time.modified = missing.time.modified.min(Some(time.latest()));
-            }
             ages.push(Age { base, size, time, is_confirmed, is_missing });
             if !is_missing && time.latest() >= self.kept.start {
                 break;
             }
         }
+        date_missing_segments(ages.iter_mut().rev());
         Ok(ages)
+    }
+}
+
+/// Other replicas may have a missing segment, so it expires by the time of its file, or with the next one.
+fn date_missing_segments<'a>(newest_first: impl Iterator<Item = &'a mut Age>) {
+    let mut limit = TimestampMs(i64::MAX);
+    for age in newest_first {
+        let latest = age.time.latest();
+        if age.is_missing {
+            age.time.modified = age.time.modified.min(Some(limit));
+            limit = limit.min(latest);
+        } else {
+            limit = latest;
+        }
     }
 }
 
@@ -273,5 +284,20 @@ impl Log {
             }
         }
         removed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_pass_dates_missing_segments_up_to_the_next_present_one() {
+        let mut ages = [(9, true), (3, true), (8, true), (5, false), (1, false), (7, true)].map(|(ms, is_missing)| {
+            let time = SegmentTime { modified: Some(TimestampMs(ms)), ..SegmentTime::default() };
+            Age { base: Offset::ZERO, size: 0, time, is_confirmed: true, is_missing }
+        });
+        date_missing_segments(ages.iter_mut().rev());
+        assert_eq!(ages.map(|age| age.time.latest().0), [3, 3, 5, 5, 1, 7]);
     }
 }
