@@ -6,7 +6,7 @@
 #   --strict                      check and apply exit with 1 if a setting still deviates
 #   --lower                       apply also lowers limits and buffer sizes that are higher than recommended
 #   --profile large-memory        bytes instead of ratios for dirty pages (tuning/profiles); apply remembers the profile
-#   --interface NAME              also: spread the network card's interrupts and RPS over --irq-cpus
+#   --interface NAME              also: spread the network card's interrupts over --irq-cpus, now and at each boot
 #   --irq-cpus LIST               CPUs for that, for example 0-1: those that corelog.cores leaves free
 # apply is idempotent; revert restores the values from before the first apply.
 # TUNE_ROOT is a directory that stands for / (for tests).
@@ -19,6 +19,8 @@ sysctl_file=$root/etc/sysctl.d/90-corelog.conf
 limits_file=$root/etc/security/limits.d/90-corelog.conf
 udev_file=$root/etc/udev/rules.d/60-corelog.rules
 boot_file=$root/etc/tmpfiles.d/corelog.conf
+irq_unit=$root/etc/systemd/system/corelog-irq-
+irq_link=$root/etc/systemd/system/multi-user.target.wants/corelog-irq-
 state=$root/var/lib/corelog-tune
 before=$state/before
 
@@ -39,7 +41,8 @@ while [ $# -gt 0 ]; do
   esac
 done
 [ -n "$verb" ] || usage
-[ -n "$interface" ] && [ -z "$irq_cpus" ] && usage
+# Both are written into a unit.
+[ -z "$interface" ] || [[ $interface =~ ^[A-Za-z0-9_.-]+$ && $irq_cpus =~ ^[0-9]+([,-][0-9]+)*$ ]] || usage
 # The profile that was applied, unless another is asked for.
 [ -n "$profile" ] || profile=$(cat "$state/profile" 2>/dev/null) || profile=default
 case $profile in
@@ -74,33 +77,52 @@ settings() {
   [ -z "$interface" ] || network_settings
 }
 
-# The interrupts of a network card go to the CPUs given, and so does the work that follows from its packets.
+# The directory that lists the card's interrupts. Those of a virtio card belong to its parent.
+irq_directory() {
+  local device=/sys/class/net/$interface/device
+  case $(readlink "$root$device") in */virtio*) echo "$device/../msi_irqs" ;; *) echo "$device/msi_irqs" ;; esac
+}
+
+# RPS is left alone: packets are already processed on the CPU of their interrupt.
 network_settings() {
-  local irq queue
-  for irq in "$root/sys/class/net/$interface/device/msi_irqs/"*; do
+  local irq
+  for irq in "$root$(irq_directory)/"*; do
     [ -e "$irq" ] && echo "/proc/irq/${irq##*/}/smp_affinity_list $irq_cpus"
-  done
-  for queue in "$root/sys/class/net/$interface/queues/rx-"*; do
-    [ -e "$queue/rps_cpus" ] && echo "${queue#"$root"}/rps_cpus $(mask_of "$irq_cpus")"
   done
   return 0
 }
 
-# mask_of LIST: 0-1,4 as the kernel's hexadecimal mask (13), in groups of 32 bits
-mask_of() {
-  local part first last cpu words=() i out=''
-  for part in ${1//,/ }; do
-    first=${part%-*} last=${part#*-}
-    for ((cpu = first; cpu <= last; cpu++)); do words[cpu / 32]=$((${words[cpu / 32]:-0} | 1 << cpu % 32)); done
-  done
-  i=${!words[*]} i=${i##* }
-  printf -v out '%x' "${words[i]}"
-  while ((i-- > 0)); do printf -v out '%s,%08x' "$out" "${words[i]:-0}"; done
-  echo "$out"
+network_notes() {
+  [ -n "$interface" ] || return 0
+  [ -n "$(network_settings)" ] || echo "  note: $interface has no MSI interrupts; name a physical network card"
+  if grep -qsx irqbalance "$root"/proc/[0-9]*/comm; then
+    echo "  note: irqbalance will move the interrupts again: systemctl disable --now irqbalance"
+  fi
 }
 
-# same_mask A B: whether two masks mean the same, whatever zeros stand before
-same_mask() { [ "$(tr -d , <<<"$1" | sed 's/^0*//')" = "$(tr -d , <<<"$2" | sed 's/^0*//')" ]; }
+# Interrupt numbers change between boots, so the unit looks them up.
+install_irq_unit() {
+  [ -n "$interface" ] && [ -n "$(network_settings)" ] || return 0
+  local unit=$irq_unit$interface.service
+  if [ -n "$dry" ]; then echo "  would write $unit"; return; fi
+  mkdir -p "$(dirname "$irq_link")"
+  cat >"$unit" <<UNIT
+# Written by corelog's scripts/tune.sh apply.
+[Unit]
+Description=Interrupt affinity of $interface for corelog
+Wants=network-online.target
+After=network-online.target
+
+[Service]
+Type=oneshot
+ExecStart=/bin/sh -c 'cd -P $(irq_directory) && for irq in *; do echo $irq_cpus >/proc/irq/\$\$irq/smp_affinity_list; done'
+
+[Install]
+WantedBy=multi-user.target
+UNIT
+  ln -sf "../${unit##*/}" "$irq_link$interface.service"
+  echo "  written: $unit"
+}
 
 # fits KEY NOW WANTED: whether the present value will do
 fits() {
@@ -109,7 +131,6 @@ fits() {
     vm.dirty_ratio) [ "$2" -ge 60 ] && [ "$2" -le 80 ] ;;
     net.ipv4.tcp_rmem | net.ipv4.tcp_wmem)
       if [ -n "$lower" ]; then [ "$2" = "$3" ]; else [ "$(last_of "$2")" -ge "$(last_of "$3")" ]; fi ;;
-    */rps_cpus) same_mask "$2" "$3" ;;
     *_max | *_default | *backlog | net.core.somaxconn | vm.max_map_count)
       if [ -n "$lower" ]; then [ "$2" = "$3" ]; else [ "$2" -ge "$3" ]; fi ;;
     *) [ "$2" = "$3" ] ;;
@@ -177,11 +198,12 @@ check_machine() { # what is no sysctl
   local release major minor disabled files locked
   release=$(uname -r) major=${release%%.*} minor=${release#*.} minor=${minor%%[!0-9]*}
   if [ "$major" -gt 6 ] || { [ "$major" -eq 6 ] && [ "$minor" -ge 1 ]; }; then line "kernel" "$release" "6.1 or newer" ok
-  else line "kernel" "$release" "6.1 or newer" "deviates"; deviating=$((deviating + 1)); fi
+  else line "kernel" "$release" "6.1 or newer" "deviates"; manual+=("install Linux 6.1 or newer"); fi
   disabled=$(now_of kernel.io_uring_disabled)
   case ${disabled:-0} in
     0) line "kernel.io_uring_disabled" "${disabled:--}" 0 ok ;;
-    *) line "kernel.io_uring_disabled" "$disabled" 0 "deviates: sysctl -w kernel.io_uring_disabled=0"; deviating=$((deviating + 1)) ;;
+    *) line "kernel.io_uring_disabled" "$disabled" 0 "deviates"
+       manual+=("if your security policy allows io_uring, set kernel.io_uring_disabled=0 in /etc/sysctl.d and run sysctl --system") ;;
   esac
   files=$(ulimit -Hn) locked=$(ulimit -Hl)
   if [ "$files" = unlimited ] || [ "$files" -ge 100000 ]; then line "open files (this shell)" "$files" "100000 or more" ok
@@ -191,13 +213,14 @@ check_machine() { # what is no sysctl
 }
 
 check() {
-  deviating=0
+  deviating=0 manual=()
   check_values
   check_tcp_maxima
   check_machine
-  if [ "$deviating" -eq 0 ]; then echo "all checks passed"
-  else echo "$deviating deviate; fix with: sudo $0 apply"; fi
-  [ -z "$strict" ] || [ "$deviating" -eq 0 ]
+  network_notes
+  [ "$deviating" -eq 0 ] || echo "$deviating deviate; fix with: sudo $0 apply${interface:+ --interface $interface --irq-cpus $irq_cpus}"
+  [ "${#manual[@]}" -eq 0 ] || printf 'to do by hand: %s\n' "${manual[@]}"
+  if [ $((deviating + ${#manual[@]})) -eq 0 ]; then echo "all checks passed"; else [ -z "$strict" ]; fi
 }
 
 # keep_file FILE NAME: what stood there before the first apply, if anything, goes to the state directory
@@ -240,6 +263,8 @@ apply() {
     cp "$tuning/tmpfiles.d/corelog.conf" "$boot_file"
     echo "  written: $sysctl_file, $limits_file, $udev_file (in force after udevadm trigger or a boot), $boot_file"
   fi
+  install_irq_unit
+  network_notes
   [ "$unset" -eq 0 ] || echo "$unset settings could not be set: run this on the host, as root"
   [ -z "$strict" ] || [ "$unset" -eq 0 ]
 }
@@ -255,6 +280,7 @@ revert() {
   if [ -n "$dry" ]; then echo "  would put back $sysctl_file, $limits_file, $udev_file and $boot_file"; return; fi
   put_back "$sysctl_file" sysctl; put_back "$limits_file" limits
   put_back "$udev_file" udev; put_back "$boot_file" boot
+  rm -f "$irq_unit"*.service "$irq_link"*.service
   [ "$left" -ne 0 ] || rm -rf "$state"
   echo "  put back: $sysctl_file, $limits_file, $udev_file, $boot_file"
 }

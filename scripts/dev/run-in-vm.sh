@@ -13,7 +13,7 @@ case ${ACCEL:-tcg} in
   icount) acceleration=(-accel tcg -icount shift=0,sleep=off) ;;
   *) acceleration=(-accel "${ACCEL:-tcg}") ;;
 esac
-modules=(9pnet_virtio 9p virtio_blk crc32c_generic ext4 overlay loop)
+modules=(virtio_pci 9pnet_virtio 9p virtio_blk crc32c_generic ext4 overlay loop)
 
 install_tools() {
   [ -x /usr/bin/qemu-system-x86_64 ] && [ -x /bin/busybox ] && hash cpio depmod 2>/dev/null ||

@@ -318,6 +318,28 @@ fn tune_offers_bytes_for_machines_with_much_memory_and_remembers_the_profile() {
 }
 
 #[test]
+fn tune_keeps_interrupts_across_boots_and_names_what_apply_leaves() {
+    let machine = Machine::new();
+    for (name, text) in [
+        ("sys/class/net/eth9/device/msi_irqs/40", "msix\n"),
+        ("proc/irq/40/smp_affinity_list", "0-63\n"),
+        ("proc/7/comm", "irqbalance\n"),
+        ("proc/sys/kernel/io_uring_disabled", "2\n"),
+    ] {
+        let path = machine.0.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    assert!(machine.tune(&["apply", "--interface", "eth9", "--irq-cpus", "0-1"]).out.contains("irqbalance"));
+    let unit = machine.file("systemd/system/multi-user.target.wants/corelog-irq-eth9.service");
+    assert!(fs::read_to_string(&unit).unwrap().contains("echo 0-1 >/proc/irq/$$irq/"));
+    let done = machine.tune(&["check", "--strict"]);
+    assert!(done.code == Some(1) && done.out.contains("by hand") && !done.out.contains("tune.sh apply"), "{done:?}");
+    machine.tune(&["revert"]);
+    assert!(!unit.is_symlink());
+}
+
+#[test]
 fn tune_sets_what_is_no_sysctl_and_puts_it_back() {
     let machine = Machine::new();
     let file = |name: &str| machine.0.path().join(name);
@@ -329,7 +351,7 @@ fn tune_sets_what_is_no_sysctl_and_puts_it_back() {
         ("sys/kernel/mm/transparent_hugepage/enabled", "[always] madvise never\n", "madvise"),
         ("sys/devices/system/cpu/cpu0/cpufreq/scaling_governor", "powersave\n", "performance"),
         ("sys/devices/system/cpu/cpu1/cpufreq/scaling_governor", "performance\n", "performance"),
-        ("sys/class/net/eth9/queues/rx-0/rps_cpus", "0000,00000000\n", "2,00000003"),
+        ("sys/class/net/eth9/queues/rx-0/rps_cpus", "0000,00000000\n", "0000,00000000"),
         ("proc/irq/40/smp_affinity_list", "0-63\n", "0-1,33"),
     ];
     before.iter().for_each(|(name, text, _)| give(name, text));
@@ -343,7 +365,9 @@ fn tune_sets_what_is_no_sysctl_and_puts_it_back() {
     for name in ["udev/rules.d/60-corelog.rules", "tmpfiles.d/corelog.conf"] {
         assert!(machine.file(name).exists(), "{name}");
     }
-    assert!(machine.tune(&words).out.lines().filter(|line| line.contains("eth9")).all(|line| line.ends_with("stays")));
+    assert!(
+        machine.tune(&words).out.lines().filter(|line| line.contains("irq/40")).all(|line| line.ends_with("stays"))
+    );
     assert_eq!(machine.tune(&["revert"]).code, Some(0));
     assert_eq!(now("sys/kernel/mm/transparent_hugepage/enabled"), "always");
     assert_eq!(now("sys/devices/system/cpu/cpu0/cpufreq/scaling_governor"), "powersave");
