@@ -10,6 +10,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
+/// A poll this long is noted even while polls are not watched. It spans several ticks of the coarse clock.
+const LONG_POLL: Duration = Duration::from_millis(40);
+
+/// The time of the kernel's last tick. The vDSO reads it from memory, whatever the clock source.
+#[inline]
+fn coarse_nanos() -> u64 {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: writes only to `time`.
+    unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC_COARSE, &raw mut time) };
+    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}
+
 /// Counts what tasks do on one core.
 #[derive(Default)]
 pub(crate) struct Activity {
@@ -17,7 +29,7 @@ pub(crate) struct Activity {
     background_runnable: Arc<AtomicUsize>,
 }
 
-/// The polls of a core's tasks. Which one ran how long is looked at only while somebody wants to know.
+/// The polls of a core's tasks. They are timed precisely while watched, and otherwise with the coarse clock.
 #[derive(Default)]
 struct Steps {
     count: Cell<u64>,
@@ -26,7 +38,7 @@ struct Steps {
     /// The task polled last.
     last: Cell<&'static str>,
     watched: Cell<bool>,
-    /// While watched: the longest poll since [`Activity::take_slowest`].
+    /// The longest poll since [`Activity::take_slowest`].
     slowest: Cell<(&'static str, Duration)>,
 }
 
@@ -34,13 +46,12 @@ impl Steps {
     fn poll<T>(&self, task: &'static str, poll: impl FnOnce() -> T) -> T {
         self.last.set(task);
         self.polls.set(self.polls.get() + 1);
-        if !self.watched.get() {
-            return poll();
-        }
-        let began = crate::clock::mono();
+        let watched = self.watched.get();
+        let nanos = || if watched { crate::clock::mono().0 } else { coarse_nanos() };
+        let began = nanos();
         let outcome = poll();
-        let took = crate::clock::mono().since(began);
-        if took > self.slowest.get().1 {
+        let took = Duration::from_nanos(nanos().saturating_sub(began));
+        if (watched || took >= LONG_POLL) && took > self.slowest.get().1 {
             self.slowest.set((task, took));
         }
         outcome
@@ -68,14 +79,14 @@ impl Activity {
         self.steps.last.get()
     }
 
-    /// From now on each poll is timed, or no more.
+    /// From now on each poll is timed precisely, or no more.
     pub(crate) fn watch(&self, watched: bool) {
         self.steps.watched.set(watched);
     }
 
-    /// The longest poll since the last call, while they are timed; `None` where they are not.
+    /// The longest poll since the last call. `None` if polls are not watched and none was long.
     pub(crate) fn take_slowest(&self) -> Option<(&'static str, Duration)> {
-        self.steps.watched.get().then(|| self.steps.slowest.take())
+        (self.steps.watched.get() || !self.steps.slowest.get().1.is_zero()).then(|| self.steps.slowest.take())
     }
 
     /// Whether a background task is waiting for its turn.

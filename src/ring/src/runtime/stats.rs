@@ -1,7 +1,7 @@
 //! What a core's runtime knows of itself, as plain values for whoever asks on that core.
 
 use crate::reactor::Core;
-pub use crate::runtime::turns::{STALL, Stall};
+pub use crate::runtime::turns::{STALL, Stall, stop_logging_stalls};
 use corelog_base::histogram::Distribution;
 
 /// One core's runtime, at one moment.

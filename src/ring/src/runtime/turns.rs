@@ -1,8 +1,13 @@
 //! How long the turns of a core take, and which task held one up.
 //!
 //! A turn is timed with the clock that the pump reads anyway. Who was slow is known for sure when a single task ran in the
-//! turn; else polls are timed one by one for a while after a slow turn, so that the next one has a name.
+//! turn; else polls are timed one by one for a while after a slow turn, so that the next one has a name. A very long
+//! poll always has one.
 
+mod stall_log;
+
+pub use self::stall_log::stop_logging_stalls;
+use self::stall_log::{StallLog, ThreadTimes};
 use crate::runtime::activity::Activity;
 use corelog_base::Instant;
 use corelog_base::histogram::Histogram;
@@ -27,6 +32,7 @@ pub(crate) struct Turns {
     stalls: RefCell<Vec<Stall>>,
     /// When the last turn ended; `None` while the core slept since.
     last: Cell<Option<Instant>>,
+    log: RefCell<StallLog>,
     polls_before: Cell<u64>,
     watch_until: Cell<Option<Instant>>,
 }
@@ -56,8 +62,10 @@ impl Turns {
         if let Some(last) = self.last.replace(Some(now)) {
             let took = now.since(last);
             self.times.record(took);
-            if took >= STALL {
-                self.stalled(took, now, polled, slowest, activity);
+            let task = if took >= STALL { self.stalled(took, now, polled, slowest, activity) } else { UNKNOWN };
+            let report = self.log.borrow_mut().turn_ended(now, took, ThreadTimes::read);
+            if let Some(report) = report {
+                report.log((task != UNKNOWN).then_some(task));
             }
         }
         if self.watch_until.get().is_some_and(|until| now >= until) {
@@ -66,6 +74,7 @@ impl Turns {
         }
     }
 
+    /// Counts the stall, and returns its task.
     #[cold]
     fn stalled(
         &self,
@@ -74,8 +83,8 @@ impl Turns {
         polled: u64,
         slowest: Option<(&'static str, Duration)>,
         activity: &Activity,
-    ) {
-        let task = match slowest {
+    ) -> &'static str {
+        let culprit = match slowest {
             // Where no task took most of it, the thread had lost its CPU, or the kernel worked.
             Some((task, its)) if its * 2 >= took => task,
             None if polled == 1 => activity.last(),
@@ -84,7 +93,7 @@ impl Turns {
         self.watch_until.set(Some(now.plus(WATCH_FOR)));
         activity.watch(true);
         let mut stalls = self.stalls.borrow_mut();
-        let task = if stalls.len() < TASKS_MAX || stalls.iter().any(|s| s.task == task) { task } else { OTHERS };
+        let task = if stalls.len() < TASKS_MAX || stalls.iter().any(|s| s.task == culprit) { culprit } else { OTHERS };
         match stalls.iter_mut().find(|s| s.task == task) {
             Some(stall) => {
                 stall.count += 1;
@@ -92,6 +101,7 @@ impl Turns {
             }
             None => stalls.push(Stall { task, count: 1, total: took }),
         }
+        culprit
     }
 
     /// The stalls so far, by task.
@@ -158,6 +168,14 @@ mod tests {
         poll_once(&activity);
         turns.ended(crate::clock::mono(), &activity);
         assert!(turns.stalls()[0].task.contains("a_watched_poll"), "{:?}", turns.stalls());
+    }
+
+    #[test]
+    fn a_long_poll_is_named_without_being_watched() {
+        let activity = Activity::default();
+        activity.poll("long", || std::thread::sleep(STALL * 10));
+        assert_eq!(activity.take_slowest().map(|(task, _)| task), Some("long"));
+        assert_eq!(activity.take_slowest(), None);
     }
 
     #[test]

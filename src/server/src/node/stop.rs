@@ -49,6 +49,7 @@ async fn tell_served(shard: &Rc<Shard>) {
 /// Marks the log directories clean if there is a `clean_epoch`, and lets the threads of all cores end.
 pub async fn finish(shard: &Rc<Shard>, clean_epoch: Option<i64>) {
     let dirs = shard.shared.log_dirs.clone();
+    runtime::stats::stop_logging_stalls();
     let unclean = runtime::blocking(move || finish_dirs(&dirs, clean_epoch)).await;
     match unclean.as_slice() {
         [] => tracing::info!("stopped"),
