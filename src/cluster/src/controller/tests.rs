@@ -331,3 +331,23 @@ fn internal_topics_come_with_their_configuration() {
         [("cleanup.policy", "compact"), ("compression.type", "producer"), ("segment.bytes", "104857600")]
     );
 }
+
+#[test]
+fn partitions_beyond_the_limit_of_a_request_are_not_placed() {
+    let mut node = Node::new(&[DIR_A, DIR_B]);
+    node.create(vec![topic("a", 1, 1), topic("b", 1, 1), topic("c", 1, 1)]);
+    // The directories alternate, so that of the last partition shows whether one more was placed before it.
+    let directories = [9_999, 10_000].map(|refused| {
+        let topics = [("a", 10), ("b", refused), ("c", 2)].map(|(name, count)| CreatePartitionsTopic {
+            name: name.into(),
+            count,
+            assignments: None,
+        });
+        let request = CreatePartitionsRequest { topics: topics.into(), ..Default::default() };
+        let decision = create_partitions(node.image(), &request, 0, Mode::Standalone, &MutationQuota::Unlimited);
+        assert_eq!(decision.response.iter().map(|result| result.error_code).collect::<Vec<_>>(), [0, 44, 0]);
+        let Some(MetadataRecord::Partition(last)) = decision.records.last() else { panic!("no partition") };
+        last.directories.clone()
+    });
+    assert_eq!(directories[0], directories[1]);
+}

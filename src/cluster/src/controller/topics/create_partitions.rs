@@ -7,7 +7,7 @@ use corelog_metadata::{MetadataImage, MetadataRecord};
 use corelog_protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use corelog_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use corelog_security::quota::MutationQuota;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 /// Raises partition counts; each topic by itself succeeds or fails. `seed` makes the placement random.
 pub fn create_partitions(
@@ -18,7 +18,7 @@ pub fn create_partitions(
     quota: &MutationQuota,
 ) -> Decision<Vec<CreatePartitionsTopicResult>> {
     let mut seen = HashSet::new();
-    let twice: HashSet<&str> =
+    let twice: BTreeSet<&str> =
         request.topics.iter().map(|topic| &*topic.name).filter(|name| !seen.insert(*name)).collect();
     let (mut records, mut results) = (Vec::new(), Vec::new());
     let mut placer = Placer::new(image, seed, mode);
@@ -26,11 +26,8 @@ pub fn create_partitions(
         results.push(result(name, Some(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))));
     }
     for topic in request.topics.iter().filter(|topic| !twice.contains(&*topic.name)) {
-        let refusal = match add(image, topic, &mut placer) {
-            Ok(new) if records.len() + new.len() > RECORDS_PER_REQUEST_MAX => Some(Refusal::too_many_records()),
-            Ok(mut new) => super::charge(quota, new.len()).map(|()| records.append(&mut new)).err(),
-            Err(refusal) => Some(refusal),
-        };
+        let added = add(image, topic, &mut placer, RECORDS_PER_REQUEST_MAX - records.len(), quota);
+        let refusal = added.map(|mut new| records.append(&mut new)).err();
         results.push(result(&topic.name, refusal));
     }
     if request.validate_only {
@@ -47,10 +44,13 @@ fn result(name: &str, refusal: Option<Refusal>) -> CreatePartitionsTopicResult {
     }
 }
 
+/// `records_left` is what the topics before this one have left of the request's limit.
 fn add(
     image: &MetadataImage,
     request: &CreatePartitionsTopic,
     placer: &mut Placer<'_>,
+    records_left: usize,
+    quota: &MutationQuota,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let topic = image.topic_by_name(&request.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let present = topic.partition_count();
@@ -71,9 +71,8 @@ fn add(
     let first = topic.partitions.values().next();
     let factor = first.map_or(1, |first| first.replicas.len().saturating_sub(first.removing_replicas.len()));
     let version = image.metadata_version();
-    let mut records = Vec::new();
     placer.begin_topic();
-    for index in 0..additional {
+    let mut placed = (0..additional).map(|index| -> Result<MetadataRecord, Refusal> {
         let partition = match &request.assignments {
             None => placer.place(factor as i16)?,
             Some(given) => {
@@ -89,7 +88,18 @@ fn add(
                 placer.place_manually(&assignment.broker_ids, present + index, Some(factor))?
             }
         };
-        records.push(partition.record(topic.id, present + index, version).into());
+        Ok(partition.record(topic.id, present + index, version).into())
+    });
+    // Placement errors come before the limit and the quota. Automatic placement fails at the first partition or never,
+    // so the others are placed only once the topic is admitted.
+    let checked = if request.assignments.is_some() { additional as usize } else { 1 };
+    let mut records = placed.by_ref().take(checked).collect::<Result<Vec<_>, _>>()?;
+    if additional as usize > records_left {
+        return Err(Refusal::too_many_records());
+    }
+    super::charge(quota, additional as usize)?;
+    for record in placed {
+        records.push(record?);
     }
     Ok(records)
 }

@@ -40,7 +40,8 @@ pub fn create_topics(
     let seed = u64::from_be_bytes(random().first_chunk().copied().unwrap_or_default());
     let mut placer = Placer::new(image, seed, context.mode);
     let excessive = partitions_asked(request, context.policy) > RECORDS_PER_REQUEST_MAX as i64;
-    for topic in request.topics.iter().filter(|topic| !twice.contains(&*topic.name)) {
+    let topics: Vec<&CreatableTopic> = request.topics.iter().filter(|topic| !twice.contains(&*topic.name)).collect();
+    for &topic in &topics {
         let created = match excessive {
             true => {
                 Err(Refusal::new(ErrorCode::PolicyViolation, "Excessively large number of partitions per request."))
@@ -62,6 +63,12 @@ pub fn create_topics(
     if records.len() > RECORDS_PER_REQUEST_MAX {
         let refusal = Refusal::too_many_records();
         return Decision::unchanged(results.iter().map(|result| failed(&result.name, &refusal)).collect());
+    }
+    // This lists every key for every topic, so it waits until the request is within its limit.
+    for (topic, result) in topics.into_iter().zip(&mut results) {
+        if result.error_code == ErrorCode::None.code() {
+            result.configs = Some(effective_configs(topic, context));
+        }
     }
     if request.validate_only {
         records.clear();
@@ -119,7 +126,6 @@ fn create_topic(
         error_message: None,
         num_partitions: partitions.len() as i32,
         replication_factor: partitions.first().map_or(-1, |p| p.replicas.len() as i16),
-        configs: Some(effective_configs(topic, context)),
         ..Default::default()
     };
     Ok((records, result))
