@@ -125,7 +125,7 @@ impl Groups {
             true => Uuid(step.random).to_string().into(),
             false => Arc::from(&*request.member_id),
         };
-        self.check_room(group, &member_id)?;
+        self.check_room(group, &member_id, request.group_instance_id.as_deref())?;
         if !group.supports(request) {
             return Err(inconsistent("The member's protocols are not supported."));
         }

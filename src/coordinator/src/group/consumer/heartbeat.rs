@@ -162,7 +162,7 @@ impl Groups {
             "" => Uuid(step.random).to_string().into(),
             given => given.into(),
         };
-        self.check_room(group, &member_id)?;
+        self.check_room(group, &member_id, request.instance_id.as_deref())?;
         let owned = request.topic_partitions.as_ref().map(|topics| {
             topics.iter().map(|t| (t.topic_id, t.partitions.iter().copied().collect())).collect::<Partitions>()
         });
@@ -246,11 +246,18 @@ impl Groups {
         }
     }
 
-    /// `group.consumer.max.size`, and the bound on members of all groups.
-    pub(super) fn check_room(&self, group: &ConsumerGroup, member_id: &str) -> Result<(), Refusal> {
+    /// `group.consumer.max.size`, and the bound on members of all groups. A known instance id already has a place
+    /// (KAFKA-20601).
+    pub(super) fn check_room(
+        &self,
+        group: &ConsumerGroup,
+        member_id: &str,
+        instance_id: Option<&str>,
+    ) -> Result<(), Refusal> {
         let max = self.config.consumer.members_per_group_max;
         let is_full = group.members().len() >= max || self.timers.len() >= self.config.members_max;
-        if is_full && group.member(member_id).is_none() {
+        if is_full && group.member(member_id).is_none() && instance_id.and_then(|id| group.static_member(id)).is_none()
+        {
             let text = format!("The consumer group has reached its maximum capacity of {max} members.");
             return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, text));
         }

@@ -50,3 +50,17 @@ fn a_static_member_that_stays_away_loses_its_place() {
     assert_eq!(a[0].2, parts(T, &[0, 1, 2]));
     assert_eq!(world.group().members.len(), 1);
 }
+
+#[test]
+fn a_static_member_returns_to_a_full_group() {
+    let mut world = consumer_world();
+    world.config.consumer.members_per_group_max = 1;
+    world.restart();
+    world.beat(as_i(joining("s1", &["t"])));
+    assert_eq!(world.beat(as_i(joining("s2", &["t"]))).error, 111, "the instance id is not released yet");
+    world.beat(as_i(beating("s1", -2)));
+    let other = ConsumerGroupHeartbeatRequest { instance_id: Some("j".into()), ..joining("s3", &["t"]) };
+    assert_eq!(world.beat(other).error, 81);
+    assert_eq!(world.beat(as_i(joining("s2", &["t"]))).error, 0);
+    assert_eq!(world.group().members.len(), 1);
+}
