@@ -211,8 +211,11 @@ impl Groups {
 
     /// These topics are gone, and the offsets in them with them.
     pub fn topics_deleted(&mut self, topics: &[(String, Uuid)], step: &mut Step) {
-        let keys = self.offsets.keys_of_topics(|name, id| {
-            topics.iter().any(|(gone, gone_id)| gone == name && (id.is_zero() || id == *gone_id))
+        let gone: BTreeSet<(&str, Uuid)> = topics.iter().map(|(name, id)| (name.as_str(), *id)).collect();
+        let names: BTreeSet<&str> = gone.iter().map(|(name, _)| *name).collect();
+        let keys = self.offsets.keys_of_topics(names.iter().copied(), |name, id| match id.is_zero() {
+            true => names.contains(name),
+            false => gone.contains(&(name, id)),
         });
         self.remove_offsets(keys, step);
         self.share_topics_deleted(&topics.iter().map(|(_, id)| *id).collect(), step);
@@ -223,7 +226,7 @@ impl Groups {
         if self.image.metadata_version() == 0 {
             return;
         }
-        let keys = self.offsets.keys_of_topics(|name, id| match id.is_zero() {
+        let keys = self.offsets.keys_of_topics(self.offsets.topics(), |name, id| match id.is_zero() {
             true => self.config.is_member && self.image.topic_by_name(name).is_none(),
             false => self.image.topic_by_id(&id).is_none(),
         });

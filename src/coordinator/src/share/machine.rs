@@ -9,7 +9,7 @@ use crate::machine::{AppendId, Entry, Machine, Token, Unreadable, append_error};
 use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::{Budget, Claim, StateBudget, StateKind};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Uuid, footprint};
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 /// Why nothing is read.
 pub const READ_UNINITIALIZED: &str = "Read operation on uninitialized share partition not allowed.";
@@ -159,8 +159,8 @@ impl Machine for ShareStates {
     }
 
     fn topics_deleted(&mut self, topics: &[(String, Uuid)], step: &mut Step) {
-        let gone = |key: &&Key| topics.iter().any(|(_, id)| *id == key.topic_id);
-        let keys: Vec<Key> = self.entries.keys().filter(gone).cloned().collect();
+        let gone: BTreeSet<Uuid> = topics.iter().map(|(_, id)| *id).collect();
+        let keys: BTreeSet<Key> = self.entries.keys().filter(|key| gone.contains(&key.topic_id)).cloned().collect();
         for key in keys {
             if self.tail(&key).is_some() {
                 self.write(key, Change::Delete, None, step.fx);

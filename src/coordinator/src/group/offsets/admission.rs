@@ -3,7 +3,7 @@
 use crate::group::Groups;
 use crate::group::budget::long_id_bytes;
 use crate::group::classic::group::ClassicGroup;
-use crate::group::offsets::committed::{group_bytes, topic_bytes};
+use crate::group::offsets::committed::{group_bytes, offset_bytes, topic_bytes};
 use corelog_base::ErrorCode;
 use corelog_base::footprint::text;
 use corelog_base::state_budget::{Charge, Exceeded, StateKind};
@@ -43,8 +43,10 @@ impl Groups {
                 more += text(metadata).saturating_sub(old.map_or(0, |old| text(&old.metadata)));
                 new += usize::from(old.is_none());
             }
-            let count = known.map_or(0, |partitions| partitions.len());
-            more += topic_bytes(group, topic, count + new) - topic_bytes(group, topic, count);
+            more += new * offset_bytes(group);
+            if new > 0 && !self.offsets.has_topic(topic) {
+                more += topic_bytes(topic);
+            }
             added += new;
         }
         self.check_append(record_bytes).map_err(|refusal| refusal.code)?;

@@ -3,7 +3,8 @@
 
 use crate::group::budget::long_id_bytes;
 use crate::group::offsets::open_transactions::OpenTransactions;
-use corelog_base::footprint::{self, slot, text, tree};
+use crate::group::offsets::small_map::SmallMap;
+use corelog_base::footprint::{self, slot, text};
 use corelog_base::state_budget::{Budget, Charge};
 use corelog_base::{Now, Offset, TimestampMs, Uuid};
 use std::collections::{BTreeMap, HashMap};
@@ -39,7 +40,7 @@ impl OffsetAndMetadata {
 }
 
 /// Names a committed offset.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Key {
     /// The group.
     pub group: Arc<str>,
@@ -56,18 +57,28 @@ impl Key {
     }
 }
 
+/// The offsets of one group in one topic, by partition.
+pub type TopicOffsets = SmallMap<i32, OffsetAndMetadata>;
+
 /// The offsets of one group.
-pub type GroupOffsets = BTreeMap<Arc<str>, BTreeMap<i32, OffsetAndMetadata>>;
+pub type GroupOffsets = SmallMap<Arc<str>, TopicOffsets>;
+
+type GroupIds = SmallMap<Arc<str>, ()>;
+
+/// An offset with empty metadata and its part of the maps around it, as LIMITS.md states it.
+const OFFSET_BYTES: usize = 220;
 
 /// All offsets of one coordinator.
 #[derive(Default)]
 pub struct Offsets {
     by_group: HashMap<Arc<str>, GroupOffsets>,
+    /// The groups in `by_group` that have offsets of each topic. Both maps share one copy of each name.
+    by_topic: BTreeMap<Arc<str>, GroupIds>,
     /// How many are in `by_group`.
     count: usize,
     /// Until each transaction's marker.
     pending: OpenTransactions,
-    /// The memory of each group in `by_group`, and of all.
+    /// The memory of each group in `by_group`, and of all groups and topics.
     bytes_by_group: HashMap<Arc<str>, usize>,
     bytes: usize,
     budget: Budget,
@@ -76,42 +87,32 @@ pub struct Offsets {
 
 /// The memory of a group's entry in a table of offsets, without its topics.
 pub fn group_bytes(group: &str) -> usize {
-    let topics = tree(1, size_of::<(Arc<str>, BTreeMap<i32, OffsetAndMetadata>)>());
-    slot(size_of::<(Arc<str>, GroupOffsets)>()) + slot(size_of::<(Arc<str>, usize)>()) + text(group) + topics
+    slot(size_of::<(Arc<str>, GroupOffsets)>()) + slot(size_of::<(Arc<str>, usize)>()) + text(group)
 }
 
-/// The memory of so many offsets of a topic, without their metadata.
-pub fn topic_bytes(group: &str, topic: &str, offsets: usize) -> usize {
-    match offsets {
-        0 => 0,
-        _ => text(topic) + tree(offsets, size_of::<(i32, OffsetAndMetadata)>()) + offsets * long_id_bytes(group),
-    }
+/// The memory of a topic's entry in the index, which all groups share.
+pub fn topic_bytes(topic: &str) -> usize {
+    2 * size_of::<(Arc<str>, GroupIds)>() + text(topic)
+}
+
+/// The memory of one offset of `group`, without its metadata.
+pub fn offset_bytes(group: &str) -> usize {
+    OFFSET_BYTES - text("") + long_id_bytes(group)
 }
 
 /// The memory of all offsets of a group.
 pub fn bytes_of(group: &str, topics: &GroupOffsets) -> usize {
-    let of_topic = |(topic, partitions): (&Arc<str>, &BTreeMap<i32, OffsetAndMetadata>)| {
-        let metadata = partitions.values().map(|value| text(&value.metadata));
-        topic_bytes(group, topic, partitions.len()) + metadata.sum::<usize>()
-    };
-    group_bytes(group) + topics.iter().map(of_topic).sum::<usize>()
+    let offsets = topics.values().flat_map(TopicOffsets::values);
+    group_bytes(group) + offsets.map(|value| offset_bytes(group) + text(&value.metadata)).sum::<usize>()
 }
 
 /// Returns whether there was none before, and by how many bytes the table grew.
 pub fn put(groups: &mut HashMap<Arc<str>, GroupOffsets>, key: &Key, value: OffsetAndMetadata) -> (bool, isize) {
-    let mut added = text(&value.metadata);
+    let bytes = |value: &OffsetAndMetadata| offset_bytes(&key.group) + text(&value.metadata);
     let topics = groups.entry(key.group.clone()).or_default();
-    added += if topics.is_empty() { group_bytes(&key.group) } else { 0 };
-    let partitions = topics.entry(key.topic.clone()).or_default();
-    let replaced = partitions.insert(key.partition, value);
-    let removed = match &replaced {
-        Some(old) => text(&old.metadata),
-        None => {
-            added += topic_bytes(&key.group, &key.topic, partitions.len());
-            topic_bytes(&key.group, &key.topic, partitions.len() - 1)
-        }
-    };
-    (replaced.is_none(), added.cast_signed() - removed.cast_signed())
+    let added = bytes(&value) + if topics.is_empty() { group_bytes(&key.group) } else { 0 };
+    let replaced = topics.update(&key.topic, |partitions| partitions.insert(key.partition, value));
+    (replaced.is_none(), added.cast_signed() - replaced.as_ref().map_or(0, bytes).cast_signed())
 }
 
 /// Returns the bytes that were freed; `None` where there was no such offset.
@@ -119,8 +120,7 @@ pub fn remove(groups: &mut HashMap<Arc<str>, GroupOffsets>, key: &Key) -> Option
     let topics = groups.get_mut(&key.group)?;
     let partitions = topics.get_mut(&key.topic)?;
     let removed = partitions.remove(&key.partition)?;
-    let [before, after] = [1, 0].map(|more| topic_bytes(&key.group, &key.topic, partitions.len() + more));
-    let mut freed = text(&removed.metadata) + before - after;
+    let mut freed = offset_bytes(&key.group) + text(&removed.metadata);
     if partitions.is_empty() {
         topics.remove(&key.topic);
     }
@@ -165,7 +165,11 @@ impl Offsets {
         let total = |groups: &HashMap<_, _>| {
             groups.iter().map(|(id, topics): (&Arc<str>, _)| bytes_of(id, topics)).sum::<usize>()
         };
-        assert_eq!((self.bytes, self.bytes_by_group.values().sum()), (total(&self.by_group), self.bytes));
+        let (groups, topics) = (total(&self.by_group), self.topics().map(topic_bytes).sum::<usize>());
+        assert_eq!((self.bytes, self.bytes_by_group.values().sum()), (groups + topics, groups));
+        let indexed =
+            self.by_topic.iter().flat_map(|(topic, ids)| ids.keys().map(move |id| self.by_group[id][topic].len()));
+        assert_eq!(indexed.sum::<usize>(), self.count);
         assert_eq!(self.charge.bytes(), self.bytes + 2 * self.pending.by_producer().map(total).sum::<usize>());
     }
 
@@ -176,15 +180,56 @@ impl Offsets {
 
     /// One offset.
     pub fn get(&self, group: &str, topic: &str, partition: i32) -> Option<&OffsetAndMetadata> {
-        self.by_group.get(group)?.get(topic)?.get(&partition)
+        self.partitions(group, topic)?.get(&partition)
+    }
+
+    fn partitions(&self, group: &str, topic: &str) -> Option<&TopicOffsets> {
+        self.by_group.get(group)?.get(topic)
+    }
+
+    /// The topics with committed offsets.
+    pub fn topics(&self) -> impl Iterator<Item = &str> {
+        self.by_topic.keys().map(|topic| &**topic)
+    }
+
+    /// True if any group has a committed offset of `topic`.
+    pub fn has_topic(&self, topic: &str) -> bool {
+        self.by_topic.contains_key(topic)
     }
 
     /// Takes a committed offset.
     pub fn put(&mut self, key: Key, value: OffsetAndMetadata) {
+        let known =
+            self.by_group.get_mut(&key.group).and_then(|topics| topics.get_mut(&key.topic)?.get_mut(&key.partition));
+        if let Some(known) = known.filter(|known| known.metadata.len() == value.metadata.len()) {
+            *known = value;
+            return;
+        }
+        let key = self.add_to_index(key);
         let (is_new, grown) = put(&mut self.by_group, &key, value);
         self.count += usize::from(is_new);
-        if grown != 0 {
-            self.resize(&key.group, grown);
+        self.resize(&key.group, grown);
+    }
+
+    /// Returns `key` with the shared copies of its names.
+    fn add_to_index(&mut self, key: Key) -> Key {
+        let group = self.by_group.get_key_value(&key.group).map_or(key.group, |(id, _)| id.clone());
+        let entry = self.by_topic.entry(key.topic);
+        let topic = entry.key().clone();
+        let groups = entry.or_default();
+        if groups.is_empty() {
+            self.bytes += topic_bytes(&topic);
+        }
+        groups.insert(group.clone(), ());
+        Key { group, topic, partition: key.partition }
+    }
+
+    fn remove_from_index(&mut self, key: &Key) {
+        let Some(groups) = self.by_topic.get_mut(&key.topic) else { return };
+        groups.remove(&key.group);
+        if groups.is_empty() {
+            self.by_topic.remove(&key.topic);
+            self.bytes -= topic_bytes(&key.topic);
         }
     }
 
@@ -203,6 +248,9 @@ impl Offsets {
     pub fn remove(&mut self, key: &Key) {
         if let Some(freed) = remove(&mut self.by_group, key) {
             self.count -= 1;
+            if self.partitions(&key.group, &key.topic).is_none() {
+                self.remove_from_index(key);
+            }
             self.resize(&key.group, -freed.cast_signed());
         }
         self.pending.remove(key);
@@ -215,11 +263,11 @@ impl Offsets {
         let ended = self.pending.end(producer_id);
         self.settle();
         for (group, topics) in ended.into_iter().filter(|_| committed) {
-            for (topic, partitions) in topics {
-                for (partition, value) in partitions {
-                    let standing = self.get(&group, &topic, partition);
+            for (topic, partitions) in &topics {
+                for (&partition, value) in partitions {
+                    let standing = self.get(&group, topic, partition);
                     if standing.is_none_or(|s| value.record_offset > s.record_offset) {
-                        self.put(Key::new(&group, &topic, partition), value);
+                        self.put(Key::new(&group, topic, partition), value.clone());
                     }
                 }
             }
@@ -247,17 +295,105 @@ impl Offsets {
         topics.flat_map(|(group, topic, p)| p.iter().map(move |(partition, value)| (group, topic, *partition, value)))
     }
 
-    /// Every committed and pending offset of the topics `gone` picks by name and id.
-    pub fn keys_of_topics(&self, gone: impl Fn(&str, Uuid) -> bool) -> Vec<Key> {
+    /// The offsets that `gone` picks by topic name and id, among the committed ones of `topics` and all pending ones.
+    pub fn keys_of_topics<'a>(
+        &self,
+        topics: impl IntoIterator<Item = &'a str>,
+        gone: impl Fn(&str, Uuid) -> bool,
+    ) -> Vec<Key> {
+        let pick = |keys: &mut Vec<Key>, group: &Arc<str>, topic: &Arc<str>, partitions: &TopicOffsets| {
+            let matching = partitions.iter().filter(|(_, value)| gone(topic, value.topic_id));
+            keys.extend(matching.map(|(partition, _)| Key::new(group, topic, *partition)));
+        };
         let mut keys = Vec::new();
-        for groups in std::iter::once(&self.by_group).chain(self.pending.by_producer()) {
-            for (group, topics) in groups {
-                for (topic, partitions) in topics {
-                    let matching = partitions.iter().filter(|(_, value)| gone(topic, value.topic_id));
-                    keys.extend(matching.map(|(partition, _)| Key::new(group, topic, *partition)));
+        for (group, pending) in self.pending.by_producer().flatten() {
+            for (topic, partitions) in pending {
+                pick(&mut keys, group, topic, partitions);
+            }
+        }
+        // The order of the tombstones must not depend on a hash map.
+        keys.sort_unstable();
+        for (topic, groups) in topics.into_iter().filter_map(|topic| self.by_topic.get_key_value(topic)) {
+            for group in groups.keys() {
+                if let Some(partitions) = self.partitions(group, topic) {
+                    pick(&mut keys, group, topic, partitions);
                 }
             }
         }
         keys
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    fn filled(groups: usize, topics: usize, partitions: i32) -> Offsets {
+        let value = OffsetAndMetadata {
+            offset: 1,
+            leader_epoch: -1,
+            metadata: "".into(),
+            committed_at: Now::default(),
+            expires_at: None,
+            topic_id: Uuid::ZERO,
+            record_offset: Offset(0),
+        };
+        let mut offsets = Offsets::default();
+        for pair in 0..groups * topics {
+            let (group, topic) = (format!("g{}", pair / topics).into(), format!("t{}", pair % topics).into());
+            (0..partitions).for_each(|partition| offsets.put(Key::new(&group, &topic, partition), value.clone()));
+        }
+        offsets.check();
+        offsets
+    }
+
+    fn heap_bytes<K, V>(map: &SmallMap<K, V>) -> usize {
+        match map {
+            SmallMap::Slice(entries) => size_of_val(&**entries),
+            SmallMap::Tree(tree) => footprint::tree(tree.len(), size_of::<(K, V)>()),
+        }
+    }
+
+    #[test]
+    fn an_offset_costs_what_is_documented_in_any_shape() {
+        for (topics, partitions) in [(1, 1), (20, 1), (100, 1), (20, 2), (3, 12), (3, 33), (1, 200)] {
+            let offsets = filled(40, topics, partitions);
+            let names = 40 * group_bytes("g0") + topics * topic_bytes("t0");
+            assert_eq!(offsets.charge.bytes() - names, 220 * offsets.len());
+            let groups = offsets
+                .by_group
+                .values()
+                .map(|topics| heap_bytes(topics) + topics.values().map(heap_bytes).sum::<usize>());
+            let maps: usize = groups.chain(offsets.by_topic.values().map(heap_bytes)).sum();
+            let each = maps / offsets.len() + text("");
+            assert!(each <= 225, "{each} bytes with {topics} topics of {partitions} partitions");
+        }
+    }
+
+    #[test]
+    fn each_name_is_stored_once() {
+        let offsets = filled(3, 3, 1);
+        for (group, topic, ..) in offsets.committed() {
+            let (indexed, groups) = offsets.by_topic.get_key_value(topic).unwrap();
+            assert!(Arc::ptr_eq(indexed, topic) && groups.keys().any(|id| Arc::ptr_eq(id, group)));
+        }
+    }
+
+    #[test]
+    fn deleting_topics_visits_only_their_offsets() {
+        for topics in [10, 100] {
+            let (mut offsets, visited) = (filled(5, topics, 2), Cell::new(0));
+            let keys = offsets.keys_of_topics(["t3", "unread"], |topic, _| {
+                visited.set(visited.get() + 1);
+                topic == "t3"
+            });
+            assert_eq!((keys.len(), visited.get()), (10, 10));
+            for key in &keys {
+                offsets.remove(key);
+                offsets.check();
+            }
+            assert!(!offsets.has_topic("t3"));
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! OffsetFetch of one group (`OffsetMetadataManager.fetchOffsets`, `fetchAllOffsets`).
 
 use crate::group::in_flight::Then;
-use crate::group::offsets::committed::OffsetAndMetadata;
+use crate::group::offsets::committed::{OffsetAndMetadata, TopicOffsets};
 use crate::group::{Groups, Step, str_of};
 use corelog_base::{ErrorCode, Uuid};
 use corelog_protocol::Str;
@@ -57,21 +57,16 @@ impl Groups {
 
     fn read_all(&self, group: &str, stable: bool) -> Vec<OffsetFetchResponseTopics> {
         let Some(topics) = self.offsets.group(group) else { return Vec::new() };
-        let read =
-            |(topic, partitions): (&std::sync::Arc<str>, &std::collections::BTreeMap<i32, OffsetAndMetadata>)| {
-                let current = partitions.iter().filter(|(_, committed)| self.is_current(topic, committed));
-                let partitions = current.map(|(&partition, committed)| {
-                    match stable && self.offsets.is_unstable(group, topic, partition) {
-                        true => unstable(partition),
-                        false => known(partition, committed),
-                    }
-                });
-                OffsetFetchResponseTopics {
-                    name: str_of(topic),
-                    partitions: partitions.collect(),
-                    ..Default::default()
+        let read = |(topic, partitions): (&std::sync::Arc<str>, &TopicOffsets)| {
+            let current = partitions.iter().filter(|(_, committed)| self.is_current(topic, committed));
+            let partitions = current.map(|(&partition, committed)| {
+                match stable && self.offsets.is_unstable(group, topic, partition) {
+                    true => unstable(partition),
+                    false => known(partition, committed),
                 }
-            };
+            });
+            OffsetFetchResponseTopics { name: str_of(topic), partitions: partitions.collect(), ..Default::default() }
+        };
         topics.iter().map(read).filter(|topic| !topic.partitions.is_empty()).collect()
     }
 

@@ -8,5 +8,6 @@ pub(super) mod expiry;
 pub(super) mod fetch;
 pub(super) mod offset_delete;
 pub(super) mod open_transactions;
+mod small_map;
 mod topic_ids;
 pub(super) mod transactions;

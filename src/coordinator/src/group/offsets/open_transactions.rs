@@ -2,11 +2,12 @@
 //! (`OffsetMetadataManager.openTransactions`).
 
 use crate::group::offsets::committed::{GroupOffsets, Key, OffsetAndMetadata, bytes_of, put, remove};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use crate::group::offsets::small_map::SmallMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// By topic and partition: the producers whose transaction may change the offset.
-type Holders = HashMap<Arc<str>, BTreeMap<i32, BTreeSet<i64>>>;
+type Holders = HashMap<Arc<str>, SmallMap<i32, SmallMap<i64, ()>>>;
 
 /// The offsets in all open transactions of one coordinator. Both maps hold the same offsets.
 #[derive(Default)]
@@ -26,7 +27,7 @@ impl OpenTransactions {
     /// Takes an offset that counts once `producer_id`'s transaction commits.
     pub fn put(&mut self, producer_id: i64, key: Key, value: OffsetAndMetadata) {
         let topics = self.holders.entry(key.group.clone()).or_default();
-        topics.entry(key.topic.clone()).or_default().entry(key.partition).or_default().insert(producer_id);
+        topics.entry(key.topic.clone()).or_default().update(&key.partition, |ids| ids.insert(producer_id, ()));
         let (_, grown) = put(self.by_producer.entry(producer_id).or_default(), &key, value);
         self.bytes = self.bytes.saturating_add_signed(grown);
     }
@@ -42,11 +43,11 @@ impl OpenTransactions {
         if topics.is_empty() {
             self.holders.remove(&key.group);
         }
-        for producer in producers {
-            let Some(groups) = self.by_producer.get_mut(&producer) else { continue };
+        for producer in producers.keys() {
+            let Some(groups) = self.by_producer.get_mut(producer) else { continue };
             self.bytes -= remove(groups, key).unwrap_or(0);
             if groups.is_empty() {
-                self.by_producer.remove(&producer);
+                self.by_producer.remove(producer);
             }
         }
     }
@@ -83,7 +84,7 @@ impl OpenTransactions {
     /// True when a transaction may change this offset.
     pub fn hold(&self, group: &str, topic: &str, partition: i32) -> bool {
         let topics = self.holders.get(group).and_then(|topics| topics.get(topic));
-        topics.is_some_and(|partitions| partitions.contains_key(&partition))
+        topics.is_some_and(|partitions| partitions.get(&partition).is_some())
     }
 
     /// True when a transaction may change an offset of `group`.
@@ -105,7 +106,7 @@ impl OpenTransactions {
     /// How many offsets some transaction may change.
     #[cfg(test)]
     pub fn len(&self) -> usize {
-        self.holders.values().flat_map(HashMap::values).map(BTreeMap::len).sum()
+        self.holders.values().flat_map(HashMap::values).map(SmallMap::len).sum()
     }
 }
 
