@@ -210,7 +210,7 @@ pub trait Machine: Sized + 'static {
     /// Takes a request; its answer comes under `step.token`, now or in a later step.
     fn handle(&mut self, request: Self::Request, step: &mut Step<Self>);
 
-    /// Does what is due.
+    /// Fires at most one due timer, so that the shell can yield between timers.
     fn on_timer(&mut self, step: &mut Step<Self>);
 
     /// When [`on_timer`](Self::on_timer) has something to do next.

@@ -33,6 +33,10 @@ const RELOAD_PAUSE: Duration = Duration::from_millis(250);
 const RELOAD_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// With a codec, records may be this many times the size of the largest batch.
 const COMPRESSION_RATIO_MAX: usize = 16;
+/// Due timers stop after so many steps or so much time, and go on in the next turn. The time is short because all
+/// coordinators of a core may have timers due together.
+pub(crate) const TIMER_STEPS_MAX: usize = 64;
+const TIMER_SLICE: Duration = Duration::from_micros(250);
 
 /// What a coordinator is started with.
 #[derive(Clone)]
@@ -369,6 +373,10 @@ impl<M: Machine> Coordinator<M> {
                 self.state.borrow_mut().stall.begin(now.mono.plus(self.config.commit_timeout));
             }
             let deadline = self.state.borrow().next_deadline();
+            if deadline.is_some_and(|at| at <= clock::mono()) {
+                // A sleep that is already over does not yield.
+                runtime::yield_now().await;
+            }
             let mut listener = pin!(listener);
             let mut sleep = pin!(sleep_until(deadline));
             let woken = poll_fn(|cx| {
@@ -406,25 +414,17 @@ impl<M: Machine> Coordinator<M> {
     }
 
     fn do_what_is_due(&self, now: Now) {
-        self.step(now, |machine, step| machine.on_timer(step));
-        let mut work = Vec::new();
-        let mut state = self.state.borrow_mut();
-        // Answered ones are only forgotten.
-        while let Some(&(deadline, token)) = state.late.front() {
-            let answered = !state.waiting.contains_key(&token);
-            if deadline > now.mono && !answered {
-                break;
+        for _ in 0..TIMER_STEPS_MAX {
+            self.step(now, |machine, step| machine.on_timer(step));
+            let late = self.state.borrow_mut().pop_late(now.mono);
+            if let Some(token) = late {
+                self.step(now, |machine, step| machine.give_up(token, ErrorCode::CoordinatorNotAvailable, step.fx));
             }
-            state.late.pop_front();
-            if answered {
-                continue;
+            let is_done = self.state.borrow().next_deadline().is_none_or(|at| at > now.mono);
+            if is_done || clock::mono().since(now.mono) >= TIMER_SLICE {
+                return;
             }
-            let mut fx = Effects::default();
-            state.machine.give_up(token, ErrorCode::CoordinatorNotAvailable, &mut fx);
-            work.extend(state.take(fx));
         }
-        drop(state);
-        self.see_to(work);
     }
 
     fn write(&self, writing: &mut VecDeque<Pending<Outcome>>, now: Now) {
@@ -475,6 +475,14 @@ impl<M: Machine> State<M> {
         fx.appends.iter().for_each(|append| self.backlog.add(append));
         self.pipeline.push(fx.appends);
         fx.work
+    }
+
+    /// The oldest unanswered request, if it has waited too long for the log.
+    fn pop_late(&mut self, now: Instant) -> Option<Token> {
+        while !self.waiting.contains_key(&self.late.front()?.1) {
+            self.late.pop_front();
+        }
+        if self.late.front()?.0 <= now { self.late.pop_front().map(|(_, token)| token) } else { None }
     }
 
     fn next_deadline(&self) -> Option<Instant> {

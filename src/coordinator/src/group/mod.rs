@@ -50,6 +50,9 @@ use streams::StreamsGroup;
 use timers::{Timer, Timers};
 use write::Deferred;
 
+/// A target assignment that exceeded a limit is computed again after this time, and not with every heartbeat.
+const GROWTH_RETRY_MS: i64 = 1_000;
+
 /// The groups and offsets of one partition. Owned by the partition's shard.
 pub struct Groups {
     config: GroupConfig,
@@ -159,9 +162,9 @@ impl Groups {
         }
     }
 
-    /// Does what is due.
+    /// Fires the earliest timer, if it is due.
     pub fn on_timer(&mut self, step: &mut Step) {
-        while let Some(timer) = self.timers.pop_due(step.now.mono) {
+        if let Some(timer) = self.timers.pop_due(step.now.mono) {
             let changed = match &timer {
                 Timer::Session(group, _) | Timer::Join(group) | Timer::Sync(group) => Some(group.clone()),
                 _ => None,
@@ -213,7 +216,7 @@ impl Groups {
         if !names.is_empty() {
             self.consumers.values_mut().for_each(|group| group.look_again_if_any(&names));
             self.streams.values_mut().for_each(|group| group.look_again_if_any(&names));
-            self.shares.values_mut().for_each(|group| group.look_again = true);
+            self.shares.values_mut().for_each(|group| group.look_again_if_any(&names));
         }
     }
 

@@ -11,7 +11,7 @@ use corelog_base::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Ti
 use corelog_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use corelog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use corelog_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use corelog_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use corelog_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, ShareGroupHeartbeatRequest};
 use corelog_record::{BatchBuilder, BatchHeader, Compression, batches};
 use corelog_ring::{clock, runtime};
 use std::cell::{Cell, RefCell};
@@ -278,5 +278,32 @@ fn after_a_crash_offsets_beyond_their_logs_end_are_answered_as_that_end_and_stay
         log.crash_ends.set(None);
         assert_eq!(fetch(&*active(&log).await, "beyond").await, 100);
         assert_eq!(log.end.get(), 7);
+    });
+}
+
+#[test]
+fn other_tasks_run_between_timers_that_are_due_together() {
+    runtime::block_on_test(async {
+        let log = Rc::new(MemoryLog::default());
+        let coordinator = active(&log).await;
+        let mut config = GroupConfig::default();
+        config.share.numbers.session_timeout_ms.default = 0;
+        coordinator.configure(config);
+        let (now, members) = (clock::now(), 5 * crate::shell::TIMER_STEPS_MAX);
+        for group in 0..members {
+            let request = ShareGroupHeartbeatRequest {
+                group_id: format!("g{group}").into(),
+                member_id: "m".into(),
+                subscribed_topic_names: Some(vec!["t".into()]),
+                ..Default::default()
+            };
+            drop(coordinator.ask(Request::ShareHeartbeat(Caller::default(), request), now));
+        }
+        let mut turns = 0;
+        while coordinator.look(Groups::next_deadline).is_some_and(|at| at <= now.mono) {
+            runtime::yield_now().await;
+            turns += 1;
+        }
+        assert!(turns >= 4, "{turns} turns");
     });
 }

@@ -7,12 +7,12 @@ use super::{Step, Transactions, records};
 use corelog_base::{Now, footprint};
 use std::sync::Arc;
 
-/// Tombstones share an append up to this size.
-const TOMBSTONE_BYTES: usize = 128 << 10;
+/// One step writes tombstones up to this size, in one append.
+const TOMBSTONE_BYTES: usize = 32 << 10;
 
 impl Transactions {
     pub(super) fn do_what_is_due(&mut self, step: &mut Step) {
-        while let Some(timer) = self.timers.pop_due(step.now.mono) {
+        if let Some(timer) = self.timers.pop_due(step.now.mono) {
             match timer {
                 Timer::Timeout(id) => self.abort(id, step),
                 Timer::Markers(id) => self.write_markers(&id, step),
@@ -30,27 +30,33 @@ impl Transactions {
         let old = |t: &super::Transaction| {
             t.pending.is_none() && t.metadata.state.may_expire() && t.changed.plus_ms(expiration_ms) <= now
         };
-        let ids: Vec<Arc<str>> = self.by_id.iter().filter(|(_, t)| old(t)).map(|(id, _)| id.clone()).collect();
-        if !ids.is_empty() {
-            tracing::info!(ids = ids.len(), "removing expired transactional ids");
+        let mut ids = std::mem::take(&mut self.expiring);
+        if ids.is_empty() {
+            ids = self.by_id.iter().filter(|(_, t)| old(t)).map(|(id, _)| id.clone()).collect();
+            if !ids.is_empty() {
+                tracing::info!(ids = ids.len(), "removing expired transactional ids");
+            }
         }
         let mut chunk = Vec::new();
         let mut bytes = 0;
-        for id in ids {
-            if let Some(transaction) = self.by_id.get_mut(&id) {
-                transaction.pending = Some(TxnState::Dead);
-            }
+        while bytes <= TOMBSTONE_BYTES
+            && let Some(id) = ids.pop()
+        {
             bytes += id.len() + 64;
-            chunk.push(id);
-            if bytes > TOMBSTONE_BYTES {
-                self.bury(std::mem::take(&mut chunk), step);
-                bytes = 0;
+            // Its producer may have returned since the first step.
+            if let Some(transaction) = self.by_id.get_mut(&id).filter(|t| old(t)) {
+                transaction.pending = Some(TxnState::Dead);
+                chunk.push(id);
             }
         }
         if !chunk.is_empty() {
             self.bury(chunk, step);
         }
-        self.schedule_expiry(step.now);
+        if ids.is_empty() {
+            return self.schedule_expiry(step.now);
+        }
+        self.expiring = ids;
+        self.timers.schedule(Timer::Expiry, now);
     }
 
     fn bury(&mut self, ids: Vec<Arc<str>>, step: &mut Step) {

@@ -37,7 +37,7 @@ use corelog_base::{Instant, LeaderEpoch, Now, ProducerId, footprint};
 use in_flight::Then;
 use metadata::{Metadata, TIMEOUT_NEVER_MS};
 use parked::Parked;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BinaryHeap, HashMap, VecDeque};
 use std::sync::Arc;
 use timers::Timers;
 
@@ -53,6 +53,8 @@ pub struct Transactions {
     epoch: LeaderEpoch,
     by_id: HashMap<Arc<str>, Transaction>,
     timers: Timers,
+    /// Expired ids whose tombstones are left for later steps, in an order that is the same in every run.
+    expiring: BinaryHeap<Arc<str>>,
     in_flight: VecDeque<(AppendId, Then)>,
     last_append: AppendId,
     /// An id that nobody has yet.
@@ -132,6 +134,7 @@ impl Transactions {
             epoch: LeaderEpoch::UNKNOWN,
             by_id: HashMap::new(),
             timers: Timers::default(),
+            expiring: BinaryHeap::new(),
             in_flight: VecDeque::new(),
             last_append: AppendId(0),
             spare: None,

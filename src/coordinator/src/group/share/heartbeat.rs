@@ -3,13 +3,13 @@
 use super::Partitions;
 use super::assignor::{Wish, assign};
 use super::initialize::Initialize;
-use super::state::{Current, Entry, Member, ShareGroup, State, Subscription};
+use super::state::{Checked, Current, Entry, Member, ShareGroup, State, Subscription};
+use super::totals::count_work;
 use crate::group::budget::{GROUP_TOPICS_MAX, check_subscription, too_many_topics};
 use crate::group::consumer::{self, TargetEpoch};
 use crate::group::fencing::wrong_epoch_message;
 use crate::group::request::{Caller, Request};
-use crate::group::timers::Timer;
-use crate::group::{Groups, Step};
+use crate::group::{GROWTH_RETRY_MS, Groups, Step};
 use corelog_base::{ErrorCode, Now};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::Str;
@@ -47,7 +47,11 @@ impl Groups {
                 // A member goes on with what it has where more does not fit.
                 ErrorCode::CoordinatorNotAvailable | ErrorCode::GroupMaxSizeReached if request.member_epoch > 0 => {
                     self.share_refused(&request.group_id);
-                    self.share_beat(&caller, &request, false, step)
+                    self.share_beat(&caller, &request, false, step)?;
+                    if let Some(share) = self.shares.get_mut(&*request.group_id) {
+                        share.grow_at = step.now.mono.plus_ms(GROWTH_RETRY_MS);
+                    }
+                    Ok(())
                 }
                 _ => Err(refusal),
             }),
@@ -84,49 +88,73 @@ impl Groups {
             check_epoch(share, &group, &id, request.member_epoch)
         };
         result?;
-        let mut beat = Beat { next: share.tail.clone(), entries: Vec::new(), id: id.clone(), now: step.now };
-        let before = beat.next.members.get(&id).cloned().unwrap_or_default();
-        let subscription_changed = beat.subscribe(caller, request, &before);
-        if subscription_changed
-            && beat.next.members.values().map(|it| it.topics.len()).sum::<usize>() > GROUP_TOPICS_MAX
-        {
+        let mut beat = Beat {
+            next: std::mem::take(&mut share.tail),
+            entries: Vec::new(),
+            undo: Vec::new(),
+            checked: share.checked,
+            look_again: share.look_again,
+            may_grow: may_grow && (request.member_epoch == 0 || step.now.mono >= share.grow_at),
+            id: id.clone(),
+            now: step.now,
+        };
+        let decided = self.decide_share(&group, caller, request, &mut beat);
+        // Also after success: `share_write` applies the entries for good.
+        beat.undo.iter().rev().for_each(|entry| beat.next.apply(entry));
+        let share = self.shares.entry(group.clone()).or_default();
+        share.tail = beat.next;
+        let (answered, session_timeout_ms) = decided?;
+        (share.checked, share.look_again) = (beat.checked, false);
+        self.timers.restart_session(&group, &id, session_timeout_ms, step.now);
+        let refused = Request::ShareHeartbeat(caller.clone(), request.clone());
+        self.share_write(&group, beat.entries, Some((answered.into(), refused)), step);
+        Ok(())
+    }
+
+    /// Collects the heartbeat's entries in `beat`. Returns the answer and the session timeout in ms.
+    fn decide_share(
+        &mut self,
+        group: &Arc<str>,
+        caller: &Caller,
+        request: &ShareGroupHeartbeatRequest,
+        beat: &mut Beat,
+    ) -> Result<(Answered, i32), Refusal> {
+        let subscription_changed = beat.subscribe(caller, request);
+        if subscription_changed && beat.next.totals.topic_names > GROUP_TOPICS_MAX {
             return Err(too_many_topics().into());
+        }
+        if subscription_changed || beat.look_again {
+            beat.checked = Checked::default();
         }
         let mut bump =
             subscription_changed || (beat.next.target_epoch.epoch >= beat.next.epoch && beat.has_more_to_assign());
-        if bump || share.look_again {
-            share.look_again = false;
-            let topics = beat.next.subscribed();
-            let hash = self.hashes.of_group(topics.iter(), &self.image);
+        if bump || beat.look_again {
+            let hash = self.hashes.of_group(beat.next.subscribed(), &self.image);
             bump |= hash != beat.next.hash;
             if bump {
                 let epoch = beat.next.epoch + 1;
                 beat.take(Entry::Epoch(Some((epoch, hash))));
             }
         }
-        let settings = self.config.share_settings(&self.image, &group);
-        if may_grow {
+        let settings = self.config.share_settings(&self.image, group);
+        if beat.may_grow {
             beat.assign(&self.image, i64::from(settings.assignment_interval_ms))?;
         }
-        beat.reconcile(&self.image, bump);
-        let initialize = if may_grow { self.share_initialize(&group, &mut beat) } else { None };
+        let is_reassigned = beat.reconcile(&self.image, bump);
+        let initialize = if beat.may_grow { self.share_initialize(group, beat) } else { None };
         if !beat.entries.is_empty() {
-            self.admit_share(&group, &beat.next).map_err(consumer::Refusal::from)?;
+            self.admit_share(group, &beat.next).map_err(consumer::Refusal::from)?;
         }
-        let after = beat.next.members.get(&id).cloned().unwrap_or_default();
+        let member = beat.next.members.get(&beat.id);
         let full = request.member_epoch == 0 || request.subscribed_topic_names.is_some();
         let response = ShareGroupHeartbeatResponse {
-            member_id: Some(Str::from(&*id)),
-            member_epoch: after.epoch,
+            member_id: Some(Str::from(&*beat.id)),
+            member_epoch: member.map_or(0, |it| it.epoch),
             heartbeat_interval_ms: settings.heartbeat_interval_ms,
-            assignment: (full || after.assigned != before.assigned).then(|| assignment(&after.assigned)),
+            assignment: member.filter(|_| full || is_reassigned).map(|it| assignment(&it.assigned)),
             ..Default::default()
         };
-        let at = step.now.mono.plus_ms(i64::from(settings.session_timeout_ms));
-        self.timers.schedule(Timer::Session(group.clone(), id), at);
-        let refused = Request::ShareHeartbeat(caller.clone(), request.clone());
-        self.share_write(&group, beat.entries, Some(((response, initialize).into(), refused)), step);
-        Ok(())
+        Ok(((response, initialize), settings.session_timeout_ms))
     }
 
     /// The id must be free or a share group's.
@@ -176,49 +204,50 @@ fn check_epoch(share: &ShareGroup, group: &str, id: &Arc<str>, epoch: i32) -> Re
 
 /// One heartbeat: the group as it will be, and what is to be written.
 pub struct Beat {
+    /// Moved out of the group for the time of the decision.
     pub next: State,
     pub entries: Vec<Entry>,
+    undo: Vec<Entry>,
+    pub checked: Checked,
+    look_again: bool,
+    may_grow: bool,
     id: Arc<str>,
     pub now: Now,
 }
 
 impl Beat {
     pub fn take(&mut self, entry: Entry) {
+        self.undo.push(self.next.undo_of(&entry));
         self.next.apply(&entry);
         self.entries.push(entry);
     }
 
     /// Takes what the member says of itself; true where it wants other topics.
-    fn subscribe(&mut self, caller: &Caller, request: &ShareGroupHeartbeatRequest, before: &Member) -> bool {
-        let topics: BTreeSet<Arc<str>> = match &request.subscribed_topic_names {
-            Some(names) => names.iter().map(|name| Arc::from(&**name)).collect(),
-            None => before.topics.clone(),
-        };
-        let changed = topics != before.topics;
-        let subscription = Subscription {
-            rack: request.rack_id.as_deref().map(Arc::from).or_else(|| before.rack.clone()),
-            client_id: caller.client_id.as_str().into(),
-            client_host: caller.client_host.as_str().into(),
-            topics,
-        };
-        let same = (&subscription.rack, &subscription.client_id, &subscription.client_host)
-            == (&before.rack, &before.client_id, &before.client_host);
-        if changed || !same || !self.next.members.contains_key(&self.id) {
+    fn subscribe(&mut self, caller: &Caller, request: &ShareGroupHeartbeatRequest) -> bool {
+        let before = self.next.members.get(&self.id);
+        let topics: Option<BTreeSet<Arc<str>>> =
+            request.subscribed_topic_names.as_ref().map(|names| names.iter().map(|name| Arc::from(&**name)).collect());
+        let changed = topics.as_ref().is_some_and(|topics| before.is_none_or(|it| it.topics != *topics));
+        let rack = request.rack_id.as_deref().or_else(|| before?.rack.as_deref());
+        let (client_id, client_host) = (caller.client_id.as_str(), caller.client_host.as_str());
+        let same =
+            |it: &Member| (it.rack.as_deref(), &*it.client_id, &*it.client_host) == (rack, client_id, client_host);
+        if changed || !before.is_some_and(same) {
+            let subscription = Subscription {
+                rack: rack.map(Arc::from),
+                client_id: client_id.into(),
+                client_host: client_host.into(),
+                topics: topics.or_else(|| before.map(|it| it.topics.clone())).unwrap_or_default(),
+            };
             self.take(Entry::Subscription(self.id.clone(), Some(subscription)));
         }
         changed
     }
 
     /// Partitions have begun that the target does not know.
-    fn has_more_to_assign(&self) -> bool {
-        let subscribed = self.next.subscribed();
-        self.next.progress.initialized.iter().filter(|(_, named)| subscribed.contains(&named.name)).any(
-            |(topic, named)| {
-                let known: BTreeSet<i32> =
-                    self.next.target.values().filter_map(|target| target.get(topic)).flatten().copied().collect();
-                known != named.partitions
-            },
-        )
+    fn has_more_to_assign(&mut self) -> bool {
+        self.checked.is_target_complete = self.checked.is_target_complete || self.next.is_target_complete();
+        !self.checked.is_target_complete
     }
 
     /// Computes the target where the group has moved on, but not too often.
@@ -227,16 +256,20 @@ impl Beat {
         if last.epoch >= self.next.epoch || !last.is_next_due(interval_ms, self.now) {
             return Ok(());
         }
-        let wish = |(id, member): (&Arc<str>, &Member)| {
-            let topics = member.topics.iter().filter_map(|name| image.topic_by_name(name)).map(|topic| topic.id);
+        count_work(self.next.totals.topic_names);
+        // Members mostly have the same subscription, whose names are resolved once.
+        let mut resolved: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        let mut members = BTreeMap::new();
+        for (id, member) in &self.next.members {
+            let ids = member.topics.iter().filter_map(|name| image.topic_by_name(name)).map(|topic| topic.id);
+            let topics = resolved.entry(&member.topics).or_insert_with(|| ids.collect()).clone();
             let before = self.next.target.get(id).cloned().unwrap_or_default();
-            (id.clone(), Wish { topics: topics.collect(), before })
-        };
-        let members: BTreeMap<Arc<str>, Wish> = self.next.members.iter().map(wish).collect();
+            members.insert(id.clone(), Wish { topics, before });
+        }
         let initialized = &self.next.progress.initialized;
         let assignable: Partitions =
             initialized.iter().map(|(topic, named)| (*topic, named.partitions.clone())).collect();
-        let subscriptions: BTreeSet<_> = members.values().map(|wish| &wish.topics).collect();
+        let subscriptions: BTreeSet<_> = resolved.values().collect();
         let topics = subscriptions.into_iter().flatten().filter_map(|topic| assignable.get(topic));
         if topics.map(BTreeSet::len).sum::<usize>() > ASSIGNED_MAX {
             let text =
@@ -253,12 +286,13 @@ impl Beat {
     }
 
     /// The member takes its target, without topics that were deleted or unsubscribed since that was computed.
-    fn reconcile(&mut self, image: &MetadataImage, has_new_epoch: bool) {
-        let Some(member) = self.next.members.get(&self.id) else { return };
+    /// Returns whether its partitions changed.
+    fn reconcile(&mut self, image: &MetadataImage, has_new_epoch: bool) -> bool {
+        let Some(member) = self.next.members.get(&self.id) else { return false };
         let target_epoch = self.next.target_epoch.epoch;
         let reached = member.epoch == target_epoch;
         if reached && !has_new_epoch {
-            return;
+            return false;
         }
         let mut assigned = self.next.target.get(&self.id).cloned().unwrap_or_default();
         assigned.retain(|id, _| image.topic_by_id(id).is_some_and(|topic| member.topics.contains(&*topic.name)));
@@ -267,9 +301,11 @@ impl Beat {
             previous_epoch: if reached { member.previous_epoch } else { member.epoch },
             assigned,
         };
-        if (current.epoch, &current.assigned) != (member.epoch, &member.assigned) {
+        let is_reassigned = current.assigned != member.assigned;
+        if is_reassigned || !reached {
             self.take(Entry::Current(self.id.clone(), Some(current)));
         }
+        is_reassigned
     }
 }
 

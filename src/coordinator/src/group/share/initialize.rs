@@ -3,10 +3,10 @@
 
 use super::Partitions;
 use super::heartbeat::Beat;
-use super::state::{Entry, add, take};
+use super::state::{Checked, Entry, add, take};
 use crate::group::request::{Answer, Request};
 use crate::group::{Groups, Step};
-use corelog_base::Uuid;
+use corelog_base::{Instant, Uuid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,13 +28,20 @@ pub struct Initialize {
 impl Groups {
     /// What of the subscribed topics has not begun; it is noted as beginning.
     pub(super) fn share_initialize(&mut self, group: &Arc<str>, beat: &mut Beat) -> Option<Initialize> {
+        if beat.now.mono < beat.checked.initialize_at {
+            return None;
+        }
+        let mut retry_at = Instant(u64::MAX);
         let share = self.shares.get_mut(group)?;
         let mut progress = beat.next.progress.clone();
         let mut partitions = Vec::new();
         for name in beat.next.subscribed() {
-            let Some(topic) = self.image.topic_by_name(&name) else { continue };
+            let Some(topic) = self.image.topic_by_name(name) else { continue };
             let asked = share.asked_at.get(&topic.id);
             let recent = asked.is_some_and(|at| beat.now.mono.since(*at) < RETRY_INTERVAL);
+            if let Some(at) = asked.filter(|_| recent) {
+                retry_at = retry_at.min(at.plus(RETRY_INTERVAL));
+            }
             let is_in = |topics: &std::collections::BTreeMap<Uuid, super::state::Named>, partition: i32| {
                 topics.get(&topic.id).is_some_and(|named| named.partitions.contains(&partition))
             };
@@ -58,6 +65,7 @@ impl Groups {
             progress.deleting.remove(&topic.id);
         }
         if partitions.is_empty() {
+            beat.checked.initialize_at = retry_at;
             return None;
         }
         if progress != beat.next.progress {
@@ -76,6 +84,7 @@ impl Groups {
     ) {
         let answer = Answer::ShareDone(Ok(()));
         let Some(share) = self.shares.get_mut(group) else { return step.answer(answer) };
+        share.checked = Checked::default();
         let mut partitions = Partitions::new();
         for (topic, partition) in begun {
             partitions.entry(*topic).or_default().insert(*partition);

@@ -1,7 +1,7 @@
 //! Removes share group members that leave or time out, and deletes share groups.
 
 use super::heartbeat::{LEAVE_EPOCH, Refusal};
-use super::state::{Entry, State};
+use super::state::Entry;
 use crate::group::consumer::TargetEpoch;
 use crate::group::request::Request;
 use crate::group::timers::Timer;
@@ -43,21 +43,20 @@ impl Groups {
 
     /// The entries that take a member out.
     fn share_without(&mut self, group: &Arc<str>, id: &Arc<str>, now: Now) -> Option<Vec<Entry>> {
-        let share = self.shares.get(group)?;
-        share.tail.members.get(id)?;
-        let mut next: State = share.tail.clone();
-        next.members.remove(id);
-        let topics = next.subscribed();
-        let hash = self.hashes.of_group(topics.iter(), &self.image);
+        let state = &self.shares.get(group)?.tail;
+        let member = state.members.get(id)?;
+        let remaining =
+            state.totals.subscribers.iter().filter(|(topic, count)| **count > 1 || !member.topics.contains(*topic));
+        let hash = self.hashes.of_group(remaining.map(|(topic, _)| topic), &self.image);
         self.timers.cancel(&Timer::Session(group.clone(), id.clone()));
         let mut entries = vec![
             Entry::Current(id.clone(), None),
             Entry::Target(id.clone(), None),
             Entry::Subscription(id.clone(), None),
-            Entry::Epoch(Some((next.epoch + 1, hash))),
+            Entry::Epoch(Some((state.epoch + 1, hash))),
         ];
-        if next.members.is_empty() {
-            entries.push(Entry::TargetEpoch(Some(TargetEpoch::of_empty_group(next.epoch.saturating_add(1), now))));
+        if state.members.len() == 1 {
+            entries.push(Entry::TargetEpoch(Some(TargetEpoch::of_empty_group(state.epoch.saturating_add(1), now))));
         }
         Some(entries)
     }

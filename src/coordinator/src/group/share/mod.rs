@@ -15,6 +15,7 @@ mod records;
 mod state;
 #[cfg(test)]
 mod tests;
+mod totals;
 mod write;
 
 pub use heartbeat::Answered;

@@ -50,7 +50,7 @@ impl Groups {
             progress.deleting.remove(topic);
         }
         let entries = vec![Entry::Epoch(Some((epoch, share.tail.hash))), Entry::Progress(Some(progress))];
-        let mut next = share.tail.clone();
+        let mut next = share.tail.deep_copy();
         entries.iter().for_each(|entry| next.apply(entry));
         // Each partition of the request becomes a record with the group's id, also a repeated one.
         if let Err(exceeded) = check_records(group, ask.len()).and_then(|()| self.admit_share(group, &next)) {

@@ -1,13 +1,12 @@
 //! The state of a share group and the entries that change it.
 
 use super::Partitions;
-use crate::group::budget::{long_id_bytes, timer_bytes};
+use super::totals::{Totals, count_work};
 use crate::group::consumer::TargetEpoch;
 use crate::group::effects::AppendId;
-use corelog_base::footprint::{slot, text, tree};
 use corelog_base::state_budget::Charge;
 use corelog_base::{Instant, Now, Uuid};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 /// A member.
@@ -118,7 +117,7 @@ impl Entry {
 }
 
 /// All that is written of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct State {
     pub epoch: i32,
     pub hash: i64,
@@ -126,6 +125,7 @@ pub struct State {
     pub members: BTreeMap<Arc<str>, Member>,
     pub target: BTreeMap<Arc<str>, Partitions>,
     pub progress: Progress,
+    pub totals: Totals,
 }
 
 impl Default for State {
@@ -138,6 +138,7 @@ impl Default for State {
             members: BTreeMap::new(),
             target: BTreeMap::new(),
             progress: Progress::default(),
+            totals: Totals::default(),
         }
     }
 }
@@ -145,14 +146,28 @@ impl Default for State {
 impl State {
     /// Takes an entry.
     pub fn apply(&mut self, entry: &Entry) {
+        let (Entry::Subscription(id, _) | Entry::Target(id, _) | Entry::Current(id, _)) = entry else {
+            return self.replace(entry);
+        };
+        self.totals.member_bytes -= self.member_bytes(id);
+        self.replace(entry);
+        self.totals.member_bytes += self.member_bytes(id);
+    }
+
+    fn replace(&mut self, entry: &Entry) {
         match entry {
             Entry::Epoch(value) => (self.epoch, self.hash) = value.unwrap_or((self.epoch, self.hash)),
-            Entry::Subscription(id, None) => drop(self.members.remove(id)),
+            Entry::Subscription(id, None) => {
+                if let Some(member) = self.members.remove(id) {
+                    self.totals.resubscribe(&member.topics, &BTreeSet::new());
+                }
+            }
             Entry::Subscription(id, Some(value)) => {
                 let member = self.members.entry(id.clone()).or_default();
                 member.rack.clone_from(&value.rack);
                 member.client_id.clone_from(&value.client_id);
                 member.client_host.clone_from(&value.client_host);
+                self.totals.resubscribe(&member.topics, &value.topics);
                 member.topics.clone_from(&value.topics);
             }
             Entry::TargetEpoch(value) => {
@@ -175,44 +190,79 @@ impl State {
                     self.members.insert(id.clone(), member);
                 }
             }
-            Entry::Progress(value) => self.progress = value.clone().unwrap_or_default(),
+            Entry::Progress(value) => {
+                self.progress = value.clone().unwrap_or_default();
+                let topics = self.progress.initializing.values().chain(self.progress.initialized.values());
+                self.totals.partitions = topics.map(|it| it.partitions.len()).sum();
+            }
         }
     }
 
     /// The partitions whose progress is kept or is being begun.
     pub fn partitions(&self) -> usize {
-        self.progress
-            .initializing
-            .values()
-            .chain(self.progress.initialized.values())
-            .map(|it| it.partitions.len())
-            .sum()
+        self.totals.partitions
     }
 
-    /// The memory of the group `id` in this state, which it holds twice.
-    pub fn bytes(&self, id: &str) -> usize {
-        let partitions = |all: &Partitions| {
-            tree(all.len(), size_of::<(Uuid, BTreeSet<i32>)>())
-                + all.values().map(|it| tree(it.len(), 4)).sum::<usize>()
+    /// The entry that restores the present value of `entry`'s key.
+    pub fn undo_of(&self, entry: &Entry) -> Entry {
+        let subscription = |it: &Member| Subscription {
+            rack: it.rack.clone(),
+            client_id: it.client_id.clone(),
+            client_host: it.client_host.clone(),
+            topics: it.topics.clone(),
         };
-        let mut once = self.partitions() * long_id_bytes(id) + slot(size_of::<(Arc<str>, ShareGroup)>()) + text(id);
-        let mut twice = tree(self.members.len(), size_of::<(Arc<str>, Member)>() + size_of::<(Arc<str>, Partitions)>());
-        for (member_id, member) in &self.members {
-            let texts = [member_id, &member.client_id, &member.client_host].into_iter().chain(&member.rack);
-            once += timer_bytes(id, member_id) + texts.chain(&member.topics).map(|it| text(it)).sum::<usize>();
-            // A target is charged in advance for the member that reaches it.
-            let target = self.target.get(member_id).map_or(0, partitions);
-            twice += tree(member.topics.len(), size_of::<Arc<str>>()) + 2 * target.max(partitions(&member.assigned));
+        let current =
+            |it: &Member| Current { epoch: it.epoch, previous_epoch: it.previous_epoch, assigned: it.assigned.clone() };
+        match entry {
+            Entry::Epoch(_) => Entry::Epoch(Some((self.epoch, self.hash))),
+            Entry::Subscription(id, _) => Entry::Subscription(id.clone(), self.members.get(id).map(subscription)),
+            Entry::TargetEpoch(_) => Entry::TargetEpoch(Some(self.target_epoch)),
+            Entry::Target(id, _) => Entry::Target(id.clone(), self.target.get(id).cloned()),
+            Entry::Current(id, _) => Entry::Current(id.clone(), self.members.get(id).map(current)),
+            Entry::Progress(_) => Entry::Progress(Some(self.progress.clone())),
         }
-        let topics = self.progress.initializing.len() + self.progress.initialized.len() + self.progress.deleting.len();
-        twice += tree(topics, size_of::<(Uuid, Named)>()) + topics * tree(1, 4) + tree(self.partitions(), 4);
-        once + 2 * twice
     }
 
-    /// All topics somebody wants.
-    pub fn subscribed(&self) -> BTreeSet<Arc<str>> {
-        self.members.values().flat_map(|member| member.topics.iter().cloned()).collect()
+    /// Costs members times topics, which is too much for a heartbeat or a timer.
+    pub fn deep_copy(&self) -> Self {
+        count_work(self.totals.topic_names);
+        Self {
+            members: self.members.clone(),
+            target: self.target.clone(),
+            progress: self.progress.clone(),
+            totals: self.totals.clone(),
+            ..*self
+        }
     }
+
+    /// All subscribed topics, in order of their names.
+    pub fn subscribed(&self) -> impl Iterator<Item = &Arc<str>> {
+        count_work(self.totals.subscribers.len());
+        self.totals.subscribers.keys()
+    }
+
+    /// Whether the target has exactly the initialized partitions of each subscribed topic.
+    pub fn is_target_complete(&self) -> bool {
+        count_work(self.target.len());
+        let mut assigned = Partitions::new();
+        for (topic, partitions) in self.target.values().flatten() {
+            assigned.entry(*topic).or_default().extend(partitions);
+        }
+        self.progress
+            .initialized
+            .iter()
+            .filter(|(_, named)| self.totals.subscribers.contains_key(&named.name))
+            .all(|(topic, named)| assigned.remove(topic).unwrap_or_default() == named.partitions)
+    }
+}
+
+/// Results of checks of the whole group, which later heartbeats need not repeat. By default all checks are due.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Checked {
+    /// [`State::is_target_complete`] is known to hold.
+    pub is_target_complete: bool,
+    /// No partition needs to be initialized before this time.
+    pub initialize_at: Instant,
 }
 
 /// A share group.
@@ -224,10 +274,16 @@ pub struct ShareGroup {
     pub committed: State,
     /// Appends under way.
     pub in_flight: usize,
+    /// How many of them are already undone, because they fail with an earlier one.
+    pub undone: usize,
     /// The newest append.
     pub newest: AppendId,
     /// Topics may have changed since the hash was computed.
     pub look_again: bool,
+    /// Reset when topics, subscriptions, the target or the progress change.
+    pub checked: Checked,
+    /// When to retry a target or new partitions that exceeded a limit.
+    pub grow_at: Instant,
     /// When the share coordinator was last asked to begin a topic's partitions.
     pub asked_at: BTreeMap<Uuid, Instant>,
     /// Its part of the state budget.
@@ -248,6 +304,16 @@ impl ShareGroup {
     /// True without members.
     pub fn is_empty(&self) -> bool {
         self.tail.members.is_empty()
+    }
+
+    /// Makes the next heartbeat check the group's topics if one of them has `changed`.
+    pub fn look_again_if_any(&mut self, changed: &HashSet<&Arc<str>>) {
+        let subscribers = &self.tail.totals.subscribers;
+        self.look_again |= if changed.len() < subscribers.len() {
+            changed.iter().any(|topic| subscribers.contains_key(*topic))
+        } else {
+            subscribers.keys().any(|topic| changed.contains(topic))
+        };
     }
 
     /// Takes an entry out of the log.

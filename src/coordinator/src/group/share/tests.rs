@@ -26,13 +26,17 @@ struct Harness {
 }
 
 fn image(partitions: i32) -> Arc<MetadataImage> {
+    publish(partitions).0
+}
+
+fn publish(partitions: i32) -> (Arc<MetadataImage>, MetadataDelta) {
     let mut loader = Loader::default();
     let mut records = vec![TopicRecord { name: "t".into(), topic_id: TOPIC }.into()];
     for partition_id in 0..partitions {
         records.push(PartitionRecord { topic_id: TOPIC, partition_id, ..Default::default() }.into());
     }
     loader.apply(&records, Provenance::default()).expect("records that fit together");
-    loader.publish().0
+    loader.publish()
 }
 
 fn beat(member: &str, epoch: i32, topics: Option<&[&str]>) -> ShareGroupHeartbeatRequest {
@@ -98,6 +102,11 @@ impl Harness {
     fn error(&mut self, request: ShareGroupHeartbeatRequest) -> ErrorCode {
         let code = self.beat(request).0.error_code;
         ErrorCode::from_code(code).expect("a known code")
+    }
+
+    fn grow_topic(&mut self, partitions: i32) {
+        let (image, delta) = publish(partitions);
+        self.groups.on_metadata(&image, &delta);
     }
 
     fn later(&mut self, ms: i64) {
@@ -370,7 +379,7 @@ fn share_groups_stay_within_the_budget_and_the_limits() {
     let _full = budget.of(StateKind::Groups).charge(1 << 30);
     assert_eq!(error_of(&mut h, beat("b", 0, Some(&["t"]))), ErrorCode::CoordinatorNotAvailable);
     assert_eq!(error_of(&mut h, beat("a", 0, Some(&["t"]))), ErrorCode::None);
-    h.groups.on_metadata(&image(1_000), &MetadataDelta::default());
+    h.grow_topic(1_000);
     let epoch = h.groups.shares["g"].tail.members["a"].epoch;
     assert_eq!(error_of(&mut h, beat("a", epoch, None)), ErrorCode::None);
     assert_eq!(h.groups.shares["g"].tail.partitions(), 500, "the new partitions wait for memory");
@@ -384,6 +393,78 @@ fn an_added_partition_starts_at_0_and_a_new_topic_where_the_group_says() {
     h.later(31_000);
     assert_eq!(starts(&mut h), [(TOPIC, 0, -1)], "a retry");
     h.answer(Request::ShareInitialized("g".into(), vec![(TOPIC, 0)], true));
-    h.groups.on_metadata(&image(2), &MetadataDelta::default());
+    h.grow_topic(2);
     assert_eq!(starts(&mut h), [(TOPIC, 1, 0)]);
+}
+
+/// A group in which every member has reached the target, and no new target is due yet.
+fn stable_group(members: usize) -> Harness {
+    let mut h = Harness::new(4);
+    h.join("m0");
+    for round in 0..3 {
+        h.later(if round == 1 { 1_500 } else { 0 });
+        for member in 0..members {
+            assert_eq!(error_of(&mut h, beat(&format!("m{member}"), 0, Some(&["t"]))), ErrorCode::None);
+        }
+    }
+    h
+}
+
+fn work_of(h: &mut Harness, request: ShareGroupHeartbeatRequest) -> usize {
+    totals::WORK.set(0);
+    assert_eq!(error_of(h, request), ErrorCode::None);
+    totals::WORK.get()
+}
+
+fn idle_beat(h: &mut Harness) -> usize {
+    let epoch = h.groups.shares["g"].tail.members["m0"].epoch;
+    work_of(h, beat("m0", epoch, None))
+}
+
+#[test]
+fn heartbeats_joins_and_leaves_cost_the_same_in_a_group_of_ten_times_the_size() {
+    let [small, large] = [10, 100].map(|members| {
+        let mut h = stable_group(members);
+        assert_eq!(h.groups.shares["g"].tail.totals.subscribers["t"], members);
+        assert_eq!(error_of(&mut h, beat("unknown", 1, None)), ErrorCode::UnknownMemberId);
+        assert_eq!(idle_beat(&mut h), 0);
+        let before = h.groups.shares["g"].tail.deep_copy();
+        let work = [beat("new", 0, Some(&["t", "u"])), beat("new", -1, None)].map(|it| work_of(&mut h, it));
+        let after = &h.groups.shares["g"].tail;
+        assert_eq!((&after.totals, after.hash), (&before.totals, before.hash));
+        work
+    });
+    assert_eq!(small, large);
+}
+
+#[test]
+fn refused_growth_is_not_computed_again_with_every_heartbeat() {
+    use corelog_base::state_budget::{StateBudget, StateKind};
+    let (mut h, budget) = (Harness::new(4), StateBudget::new(1 << 30));
+    h.groups.set_budget(&budget);
+    h.join("m0");
+    let full = budget.of(StateKind::Groups).charge(1 << 30);
+    h.grow_topic(100);
+    assert!(idle_beat(&mut h) > 0);
+    assert_eq!(idle_beat(&mut h), 0);
+    assert_eq!(h.groups.shares["g"].tail, h.groups.shares["g"].committed);
+    drop(full);
+    h.later(1_000);
+    idle_beat(&mut h);
+    assert_eq!(h.groups.shares["g"].tail.partitions(), 100);
+}
+
+#[test]
+fn members_time_out_one_per_step_and_again_if_their_removal_fails() {
+    let mut h = stable_group(50);
+    for outcome in [Err(ErrorCode::NotEnoughReplicas), Ok(())] {
+        h.later(60_000);
+        totals::WORK.set(0);
+        for left in (0..50).rev() {
+            h.step(|groups, step| groups.on_timer(step));
+            assert_eq!(h.groups.shares["g"].tail.members.len(), left);
+        }
+        h.settle(outcome);
+        assert!(totals::WORK.get() <= 10 * 50, "{}", totals::WORK.get());
+    }
 }

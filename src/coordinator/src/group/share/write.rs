@@ -1,10 +1,11 @@
 //! Entries on their way into the log.
 
 use super::records::record;
-use super::state::{Entry, ShareGroup, State};
+use super::state::{Checked, Entry, ShareGroup, State};
 use crate::group::effects::Token;
 use crate::group::in_flight::Then;
 use crate::group::request::{Answer, Request};
+use crate::group::timers::Timer;
 use crate::group::{Groups, Step};
 use crate::machine::append_error;
 use corelog_base::ErrorCode;
@@ -33,10 +34,9 @@ impl Groups {
         self.admit_group(group, next.bytes(group), next.members.len() + next.partitions())
     }
 
-    /// A request was refused: a group that it made is forgotten, and the next request looks at the topics again.
+    /// A request was refused: a group that it made is forgotten.
     pub(super) fn share_refused(&mut self, group: &str) {
-        let Some(share) = self.shares.get_mut(group) else { return };
-        share.look_again = true;
+        let Some(share) = self.shares.get(group) else { return };
         if share.in_flight == 0 && is_nothing(share) {
             self.shares.remove(group);
         }
@@ -67,6 +67,9 @@ impl Groups {
         let share = self.shares.entry(group.clone()).or_default();
         share.newest = newest;
         entries.iter().for_each(|entry| share.tail.apply(entry));
+        if entries.iter().any(|entry| !matches!(entry, Entry::Current(..))) {
+            share.checked = Checked::default();
+        }
         share.in_flight += 1;
         let waiting = waiting.map(|(answer, request)| (token, answer, request));
         let write = ShareWrite { group: group.clone(), entries, waiting };
@@ -79,13 +82,17 @@ impl Groups {
             share.in_flight = share.in_flight.saturating_sub(1);
             match done {
                 Ok(()) => write.entries.iter().for_each(|entry| share.committed.apply(entry)),
+                Err(_) if share.undone > 0 => share.undone -= 1,
                 Err(_) => {
-                    share.tail.clone_from(&share.committed);
-                    for (_, then) in &self.in_flight {
-                        if let Then::Share(later) = then
-                            && later.group == write.group
-                        {
-                            later.entries.iter().for_each(|entry| share.tail.apply(entry));
+                    // The group's later appends fail with this one, so one copy undoes them all.
+                    share.tail = share.committed.deep_copy();
+                    share.undone = share.in_flight;
+                    share.look_again = true;
+                    // A member whose removal failed needs its session timeout back.
+                    let timeout_ms = self.config.share_settings(&self.image, &write.group).session_timeout_ms;
+                    for id in share.tail.members.keys() {
+                        if !self.timers.is_set(&Timer::Session(write.group.clone(), id.clone())) {
+                            self.timers.restart_session(&write.group, id, timeout_ms, step.now);
                         }
                     }
                 }

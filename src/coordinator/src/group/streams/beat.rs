@@ -14,7 +14,7 @@ use super::{StreamsGroup, topology};
 use crate::group::consumer::{Refusal, TargetEpoch, TopicHashes};
 use crate::group::records::own;
 use crate::group::refresh::Refresh;
-use corelog_base::{ErrorCode, Now};
+use corelog_base::{ErrorCode, Instant, Now};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::messages::StreamsGroupTopologyValue;
 use corelog_protocol::messages::extended::streams_group_heartbeat_response::Status as Told;
@@ -80,6 +80,8 @@ pub struct Plan {
     pub told: Vec<Told>,
     /// The member has missed what it has: an answer was lost.
     pub is_behind: bool,
+    /// When to retry a target that exceeded a limit.
+    pub grow_at: Instant,
     /// The group's epoch afterwards.
     epoch: i32,
     hash: i64,
@@ -116,6 +118,7 @@ impl Plan {
         let is_behind = word.epoch != before.epoch || word.owned.is_some_and(owns_other);
         let mut plan = Self {
             is_behind,
+            grow_at: group.grow_at,
             entries,
             id: word.id,
             current: before.clone(),

@@ -14,7 +14,7 @@ use crate::group::fencing::wrong_epoch_message;
 use crate::group::records::own;
 use crate::group::request::{Caller, Request};
 use crate::group::timers::Timer;
-use crate::group::{Groups, Step, str_of};
+use crate::group::{GROWTH_RETRY_MS, Groups, Step, str_of};
 use corelog_base::ErrorCode;
 use corelog_protocol::messages::StreamsGroupTopologyValue;
 use corelog_protocol::messages::create_topics_request::CreatableTopic;
@@ -92,6 +92,7 @@ impl Groups {
         }
         let Some(group) = self.streams.get_mut(id) else { return Err(not_found(id, "not found")) };
         group.configured = Some(plan.configured);
+        group.grow_at = plan.grow_at;
         group.refresh = plan.refresh.or(group.refresh);
         if request.shutdown_application && group.shutdown_by.is_none() {
             tracing::info!(group = %id, member = %member_id, "a member requested shutdown of its streams application");
@@ -174,6 +175,9 @@ impl Groups {
             let metadata = metadata(group, &member_id, caller, request);
             Word { id: member_id.clone(), epoch: request.member_epoch, metadata, topology, owned: owned.as_ref() }
         };
+        if !joins && step.now.mono < group.grow_at {
+            ground.assignment_interval_ms = i64::MAX;
+        }
         let mut plan = Plan::decide(&mut ground, word(topology))?;
         if let Err(refusal) = self.admit_streams(group, &plan.entries) {
             if joins {
@@ -182,6 +186,7 @@ impl Groups {
             // The member goes on with the last target, as if the next one were not due.
             ground.assignment_interval_ms = i64::MAX;
             plan = Plan::decide(&mut ground, word(None))?;
+            plan.grow_at = step.now.mono.plus_ms(GROWTH_RETRY_MS);
             self.admit_streams(group, &plan.entries)?;
         }
         Ok((plan, starts))

@@ -38,9 +38,9 @@ pub use status::MISSING_INTERNAL_TOPICS;
 use crate::group::consumer::TargetEpoch;
 use crate::group::refresh::Refresh;
 use configure::Configured;
-use corelog_base::Now;
 use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::Charge;
+use corelog_base::{Instant, Now};
 use corelog_protocol::Str;
 use corelog_protocol::messages::StreamsGroupTopologyValue;
 use entry::{Current, GroupEpoch, Metadata};
@@ -101,6 +101,8 @@ pub struct StreamsGroup {
     // What is in no record.
     configured: Option<Rc<Configured>>,
     refresh: Option<Refresh>,
+    /// When to retry a target that exceeded a limit.
+    grow_at: Instant,
     /// Only of members.
     task_offsets: BTreeMap<Arc<str>, task_offsets::TaskOffsets>,
     /// The member that asked the whole application to stop.
@@ -130,6 +132,7 @@ impl StreamsGroup {
             size: size::Size::default(),
             configured: None,
             refresh: None,
+            grow_at: Instant::default(),
             task_offsets: BTreeMap::new(),
             shutdown_by: None,
             endpoint_epoch: 0,

@@ -54,6 +54,10 @@ impl Groups {
 
     /// Takes back a failed write and, before it, all that the group has on its way since.
     pub(in crate::group) fn take_back_streams(&mut self, id: &Arc<str>, undo: Vec<Entry>, is_new: bool, now: Now) {
+        if undo.is_empty() && !is_new {
+            // Already undone with an earlier write, which also restarted the timers of all members.
+            return;
+        }
         let later = self.in_flight.iter_mut().rev().filter_map(|(_, then)| match then {
             Then::Group(write) => write.streams_undo(id),
             _ => None,

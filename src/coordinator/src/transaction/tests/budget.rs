@@ -26,3 +26,18 @@ fn with_a_full_budget_known_ids_repeat_their_transactions_and_nothing_grows() {
     w.tick(w.numbers.id_expiration_ms);
     assert_eq!(budget.used(), full.bytes());
 }
+
+#[test]
+fn ids_expire_in_steps_and_one_that_is_used_meanwhile_stays() {
+    let mut w = world(2);
+    let id = |i: usize| format!("{i:01000}");
+    for i in 0..100 {
+        w.init(&id(i)).unwrap();
+    }
+    w.now.mono = w.now.mono.plus_ms(w.numbers.id_expiration_ms);
+    w.step(|machine, step| machine.on_timer(step));
+    assert!((50..100).contains(&w.machine.len()));
+    w.init(&id(0)).unwrap();
+    w.tick(0);
+    assert_eq!(w.machine.len(), 1);
+}

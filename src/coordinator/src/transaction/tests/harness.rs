@@ -165,7 +165,9 @@ impl World {
 
     pub fn tick(&mut self, ms: i64) {
         self.now = Now { mono: self.now.mono.plus_ms(ms), wall: TimestampMs(self.now.wall.0 + ms) };
-        self.step(|machine, step| machine.on_timer(step));
+        while self.machine.next_deadline().is_some_and(|at| at <= self.now.mono) {
+            self.step(|machine, step| machine.on_timer(step));
+        }
     }
 
     /// The state as DescribeTransactions tells it.

@@ -65,3 +65,21 @@ fn with_a_full_budget_members_go_on_and_no_new_one_joins() {
     w.ask(Request::Delete(vec!["g".into()]));
     assert_eq!(budget.used(), full.bytes());
 }
+
+#[test]
+fn a_refused_target_is_not_computed_again_with_every_heartbeat() {
+    let mut w = streams_world();
+    let budget = w.limit(1 << 24, StateKind::Groups);
+    let mut members = [w.thread("a")];
+    let full = fill(&budget);
+    for (name, id) in [("in", IN), ("r", REPARTITION), ("c", CHANGELOG)] {
+        w.metadata(topic(name, id, 3..100));
+    }
+    w.settle_streams(&mut members);
+    drop(full);
+    w.settle_streams(&mut members);
+    assert_eq!(w.streams_state(), "Assigning");
+    w.pass(1_000);
+    w.settle_streams(&mut members);
+    assert_eq!(w.streams_state(), "Stable");
+}

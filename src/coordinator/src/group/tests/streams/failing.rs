@@ -1,9 +1,9 @@
 //! The log fails, or is slow.
 
 use super::support::*;
-use crate::group::Request;
 use crate::group::streams::Answered;
 use crate::group::tests::harness::World;
+use crate::group::{Effects, Request, Step};
 use corelog_base::ErrorCode;
 use corelog_protocol::messages::ListGroupsRequest;
 use corelog_protocol::messages::list_groups_response::ListedGroup;
@@ -114,4 +114,21 @@ fn a_group_is_described_and_listed_as_the_log_has_it() {
     let group = world.streams_group();
     assert_eq!((group.members.len(), group.group_epoch), (2, 3));
     assert_eq!(world.groups.facts().counts.streams_rebalances, 2);
+}
+
+#[test]
+fn writes_that_fail_together_restart_the_sessions_once() {
+    let mut world = streams_world();
+    world.thread("a");
+    world.commits_at_once = false;
+    world.ask_streams(joining("b"));
+    world.ask_streams(joining("c"));
+    let first = world.groups.in_flight[0].0;
+    let last = world.groups.last_append;
+    for (id, sessions) in [(first, 1), (last, 0)] {
+        world.groups.timers.clear();
+        let mut fx = Effects::default();
+        world.groups.on_append(id, Err(ErrorCode::KafkaStorageError), &mut Step::timer(world.now, &mut fx));
+        assert_eq!(world.groups.timers.len(), sessions);
+    }
 }
