@@ -53,6 +53,8 @@ impl Leaderless {
                 Some(_) if !reports_log_ends(image, id) => Log::NeverReported,
                 Some(broker) if broker.is_active() => self.answer(image, id).unwrap_or(Log::Asked),
                 Some(broker) if sessions.is_alive(broker, now) => Log::Starting,
+                // After a restore no broker has registered yet, and the other replicas begin empty.
+                None if standing(&self.state, id) != Standing::Other => Log::Starting,
                 _ => Log::Away,
             };
             Replica {
@@ -278,4 +280,25 @@ fn describe(replicas: &[Replica]) -> String {
         Log::Asked | Log::Starting | Log::Away | Log::NeverReported => format!("{id} is unknown"),
     };
     replicas.iter().map(one).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use corelog_protocol::messages::PartitionRecord;
+
+    #[test]
+    fn an_unclean_election_of_an_empty_log_waits_for_the_restored_replica_to_register() {
+        let record = PartitionRecord { replicas: vec![1, 2], isr: vec![1], leader: -1, ..Default::default() };
+        let state = Arc::new(PartitionRegistration::of(&record));
+        let partition = Leaderless { state, answers: BTreeMap::new(), unblocked_at: None, awaited: Vec::new() };
+        let image = MetadataImage::default();
+        let mut replicas = partition.replicas(&image, &Sessions::new(&image, Duration::ZERO, Instant(0)), Instant(0));
+        let empty = Log::Reported(LogEnd { epoch: LeaderEpoch::UNKNOWN, offset: Offset::ZERO });
+        replicas[1] = Replica { log: empty, can_lead: true, ..replicas[1] };
+        let timeouts = Timeouts { recovery: Duration::from_secs(300), unreadable: Duration::ZERO };
+        let verdicts =
+            [Duration::ZERO, timeouts.recovery].map(|waited| choice::decide(&replicas, true, waited, timeouts));
+        assert_eq!(verdicts, [Verdict::Wait(vec![BrokerId(1)]), Verdict::Elect(BrokerId(2))]);
+    }
 }
