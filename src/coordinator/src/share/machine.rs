@@ -31,6 +31,7 @@ impl Machine for ShareStates {
             in_flight: VecDeque::new(),
             last_append: AppendId(0),
             upkeep_at: None,
+            cold: Default::default(),
             pruned: Offset(0),
             last_snapshot: None,
             budget: Budget::default(),

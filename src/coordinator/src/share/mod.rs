@@ -23,7 +23,7 @@ use super::machine::{Append, AppendId, Subject, Token};
 use corelog_base::state_budget::Budget;
 use corelog_base::{Instant, Offset};
 use state::{Change, Entry};
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BinaryHeap, HashMap, VecDeque};
 
 type Step<'a> = super::machine::Step<'a, ShareStates>;
 type Effects = super::machine::Effects<ShareStates>;
@@ -52,6 +52,8 @@ pub struct ShareStates {
     last_append: AppendId,
     /// When old records and cold states are looked for.
     upkeep_at: Option<Instant>,
+    /// States that later steps of this upkeep copy, in an order that is the same in every run.
+    cold: BinaryHeap<Key>,
     /// Everything before was asked to be deleted.
     pruned: Offset,
     /// Where the newest snapshots or tombstones stand.

@@ -310,3 +310,17 @@ fn with_a_full_budget_known_share_partitions_go_on_and_new_ones_are_refused() {
     assert_eq!(h.done(Request::Delete(key(0))), Answer::Done);
     assert_eq!(budget.of(StateKind::Share).used(), full.bytes());
 }
+
+#[test]
+fn cold_states_are_copied_in_steps() {
+    let mut h = Harness::new();
+    for partition in (0..).take(2 * upkeep::SNAPSHOTS_PER_STEP) {
+        h.done(Request::Initialize(key(partition), 1, 0));
+    }
+    h.now = Now { mono: h.machine.next_deadline().unwrap(), wall: TimestampMs(h.now.wall.0 + 300_000) };
+    for written in [upkeep::SNAPSHOTS_PER_STEP, upkeep::SNAPSHOTS_PER_STEP, 0] {
+        h.step(|machine, step| machine.on_timer(step));
+        assert_eq!(h.machine.in_flight.len(), written);
+        h.settle(Ok(()));
+    }
+}

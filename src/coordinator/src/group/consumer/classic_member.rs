@@ -296,6 +296,7 @@ impl Groups {
         let Some(group) = self.consumers.get(&id) else { return };
         let mut leaving: Vec<Rc<ConsumerMember>> = Vec::new();
         let mut members = Vec::with_capacity(request.members.len());
+        let mut seen = std::collections::HashSet::new();
         for identity in &request.members {
             let found = group.leaving_classic(identity);
             members.push(MemberResponse {
@@ -303,7 +304,7 @@ impl Groups {
                 group_instance_id: identity.group_instance_id.clone(),
                 error_code: found.as_ref().err().copied().unwrap_or(ErrorCode::None) as i16,
             });
-            leaving.extend(found.ok().filter(|found| !leaving.iter().any(|other| other.id == found.id)).cloned());
+            leaving.extend(found.ok().filter(|found| seen.insert(found.id.clone())).cloned());
         }
         if self.is_writing(&id) && self.would_convert(&id, &leaving) {
             return self.defer(&id, Request::Leave(request), step);

@@ -311,8 +311,6 @@ impl Offsets {
                 pick(&mut keys, group, topic, partitions);
             }
         }
-        // The order of the tombstones must not depend on a hash map.
-        keys.sort_unstable();
         for (topic, groups) in topics.into_iter().filter_map(|topic| self.by_topic.get_key_value(topic)) {
             for group in groups.keys() {
                 if let Some(partitions) = self.partitions(group, topic) {
@@ -320,6 +318,8 @@ impl Offsets {
                 }
             }
         }
+        // By group, so that an append holds up few groups.
+        keys.sort_unstable();
         keys
     }
 }

@@ -123,6 +123,10 @@ impl Groups {
         if subscription_changed && beat.next.totals.topic_names > GROUP_TOPICS_MAX {
             return Err(too_many_topics().into());
         }
+        if subscription_changed {
+            // Clients retry a refusal, so it must come before the assignor runs.
+            self.admit_share(group, &beat.next).map_err(consumer::Refusal::from)?;
+        }
         if subscription_changed || beat.look_again {
             beat.checked = Checked::default();
         }
