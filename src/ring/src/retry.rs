@@ -1,6 +1,7 @@
 //! Retries of blocking calls that fail because a resource is about to be released: the locks and ports of a process
 //! that was just killed, or file descriptors.
 
+use crate::runtime::Disk;
 use crate::{errno, runtime};
 use std::io;
 use std::thread::sleep;
@@ -27,16 +28,16 @@ pub(super) fn while_out_of_descriptors<T>(attempt: impl FnMut() -> io::Result<T>
     retry_while(|e| matches!(e.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)), attempt)
 }
 
-/// Runs `step` on the blocking pool, again and again while space, descriptors or memory are lacking. For work that cannot be
+/// Runs `step` on the threads of `disk`, again and again while space, descriptors or memory are lacking. For work that cannot be
 /// undone. It occupies no thread between the attempts.
-pub async fn through_shortage<S, T>(mut state: S, step: fn(&mut S) -> io::Result<T>) -> (S, io::Result<T>)
+pub async fn through_shortage<S, T>(disk: Disk, mut state: S, step: fn(&mut S) -> io::Result<T>) -> (S, io::Result<T>)
 where
     S: Send + 'static,
     T: Send + 'static,
 {
     let mut is_logged = false;
     loop {
-        match runtime::blocking(move || (step(&mut state), state)).await {
+        match disk.run(move || (step(&mut state), state)).await {
             (Err(error), back) if errno::is_lack_of_resources(&error) => {
                 if !std::mem::replace(&mut is_logged, true) {
                     tracing::warn!(%error, "a disk operation waits for resources");

@@ -72,7 +72,7 @@ const REASONS: [(&str, &[&str]); 10] = [
         ],
     ),
     ("UnusedCopy", &["directories/log_copy.rs", "removal/stray.rs"]),
-    ("Operator", &["removal/stray.rs", "removal/stray_evidence.rs"]),
+    ("Operator", &["removal/stray.rs"]),
 ];
 
 #[test]

@@ -1,12 +1,12 @@
 """Replicas of a compacted topic give the same table, also after one was away while tombstones and markers expired."""
 
-import glob
 import os
 import time
 
 import pytest
 from kafka.record.default_records import DefaultRecordBatch, DefaultRecordBatchBuilder
 
+from harness import paths
 from harness.clients import kcat
 from harness.cluster import CORELOG, dotted, wait_for
 from harness.coordinators import OFFSETS, TRANSACTIONS, TransactionalProducer, ask_leader, errors, is_stable
@@ -94,9 +94,8 @@ def is_untouched(broker):
 
 def rebuild(cluster, id, topic):
     replica(cluster[id], "--rebuild", f"{topic}-0")
-    is_done = lambda: health(cluster[id])["unhealthy_replicas"] == 0 and not glob.glob(f"{cluster[id].data}/*-stray/*/corelog-stray.rebuild")
+    is_done = lambda: health(cluster[id])["unhealthy_replicas"] == 0 and not warnings(cluster[id])
     wait_for(is_done, lambda: f"the rebuild ends: {health(cluster[id])}", 60)
-    assert not warnings(cluster[id])
 
 
 @pytest.mark.parametrize("leave", ["stop", "freeze"])
@@ -314,6 +313,10 @@ def test_a_replica_that_was_away_beyond_the_hold_keeps_its_log_and_leads_last(ma
     if decision == "rebuild":
         cluster.wait_for_leader("t", 2, via=cluster[1])
         rebuild(cluster, 1, "t")
+        # Nothing tells the deleted key from one that the leader has lost.
+        wait_for(lambda: health(cluster[1])["status"] == "degraded", "the old log is compared", 60)
+        (stray,) = cluster[1].data.glob("*-stray")
+        run([paths.CORELOG, "stray-logs", "--override", f"log.dirs={cluster[1].data}", "--drop", stray])
         wait_for(lambda: health(cluster[1])["status"] == "ok", lambda: f"no stray log is left: {health(cluster[1])}", 60)
     else:
         replica(cluster[1], "--accept", "t-0")

@@ -435,7 +435,7 @@ def test_a_repair_does_not_fill_the_disk_with_segments_that_were_removed_to_make
 
 
 @pytest.mark.loop_mount
-def test_the_oldest_segments_take_at_most_half_of_the_free_bytes_when_they_are_fetched_again(disk, make_cluster):
+def test_oldest_segments_that_would_take_much_of_the_free_room_are_not_fetched_again(disk, make_cluster):
     cluster = start_with_disk(make_cluster(CORELOG, CORELOG, controllers=[CORELOG]), disk)
     with_segments(cluster, "t", replicas=[1, 2])
     for _ in range(disk.free_bytes() * 2 // 3 // len(RECORDS[0])):
@@ -445,7 +445,7 @@ def test_the_oldest_segments_take_at_most_half_of_the_free_bytes_when_they_are_f
         remove(segment)
     cluster.start()
     wait_for(lambda: "more free bytes" in str(health(cluster[1])), lambda: f"the warning: {health(cluster[1])}", 60)
-    assert metric(cluster[1], "corelog_replica_repaired_bytes_total") < 16 << 20
+    assert metric(cluster[1], "corelog_replica_repaired_bytes_total") == 0
 
 
 @pytest.mark.loop_mount
@@ -538,6 +538,13 @@ def test_a_wrong_checksum_that_stops_a_new_follower_moves_the_leadership(cluster
     cluster.reassign("flipped", [1, 2, 3])
     wait_for_repair(cluster, "flipped")
     assert not any(b"flipped" in batch for batch in cluster[1].batches("flipped"))
+
+
+def test_a_wrong_leader_epoch_that_stops_a_new_follower_is_reported(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], replica_lag_time_max_ms=2000).start()
+    overwrite(with_segments(cluster, "t", replicas=[1])[1], 14, b"\x01")
+    cluster.reassign("t", [1, 2], wait=False)
+    wait_for(lambda: "offset 2: its leader epoch 256" in str(health(cluster[1])), lambda: f"the warning: {health(cluster[1])}", 60)
 
 
 def test_followers_reach_the_end_of_a_leader_whose_last_batch_is_on_no_replica(cluster):

@@ -8,6 +8,7 @@ use crate::removal::replace::SEGMENT_FILES;
 use crate::segment::Segment;
 use corelog_base::Offset;
 use corelog_ring::file::File;
+use corelog_ring::runtime::Disk;
 use corelog_ring::{errno, fs, retry};
 use std::cell::Cell;
 use std::io;
@@ -166,7 +167,7 @@ impl FlushJob {
     /// Performs the flush.
     pub async fn run(&self) -> io::Result<()> {
         if !self.written.is_empty() || !self.paths.is_empty() || self.sync_dir {
-            let (_, synced) = retry::through_shortage(self.clone(), |job| {
+            let (_, synced) = retry::through_shortage(Disk::of(&self.dir), self.clone(), |job| {
                 sync_files(&job.written, &job.paths)?;
                 job.new_marker.set(replace_marker(&job.dir, job.old_marker, job.new_marker.get())?);
                 if job.sync_dir {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::errno;
 use corelog_ring::file::{File, OpenMode};
-use corelog_ring::runtime;
+use corelog_ring::runtime::Disk;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -334,7 +334,7 @@ impl WriteJob {
             return Err(error);
         }
         if let Some(prelude) = self.prelude.take() {
-            if let Some(file) = runtime::blocking(move || Prelude::perform(*prelude)).await? {
+            if let Some(file) = Disk::of(&prelude.dir).run_append(move || Prelude::perform(*prelude)).await? {
                 self.file = Some(file);
             }
         }
@@ -346,21 +346,28 @@ impl WriteJob {
     async fn cut_torn_tail(&self, txn_index: Option<Box<(PathBuf, u64)>>) -> io::Result<()> {
         let (file, position) = (self.file.clone(), self.position);
         let begun = self.roll.as_ref().map(|roll| (roll.dir.clone(), roll.base));
-        runtime::blocking(move || {
-            match begun {
-                // What is accepted next may still go to the segment before: a file of a segment that never began would
-                // cut that one off at the next start.
-                Some((dir, base)) => [FileKind::Log, FileKind::Snapshot]
-                    .iter()
-                    .try_for_each(|kind| disk::delete_file(&kind.path(&dir, base), Reason::TornEnd)),
-                None => file.map_or(Ok(()), |file| {
-                    disk::cut(&file, Path::new("the active segment"), position, Reason::TornEnd)
-                }),
-            }
-        })
-        .await?;
+        let threads = begun.as_ref().map(|(dir, _)| Disk::of(dir)).or(file.as_ref().map(File::disk));
+        threads
+            .unwrap_or_default()
+            .run_append(move || {
+                match begun {
+                    // What is accepted next may still go to the segment before: a file of a segment that never began would
+                    // cut that one off at the next start.
+                    Some((dir, base)) => [FileKind::Log, FileKind::Snapshot]
+                        .iter()
+                        .try_for_each(|kind| disk::delete_file(&kind.path(&dir, base), Reason::TornEnd)),
+                    None => file.map_or(Ok(()), |file| {
+                        disk::cut(&file, Path::new("the active segment"), position, Reason::TornEnd)
+                    }),
+                }
+            })
+            .await?;
         let Some(index) = txn_index else { return Ok(()) };
-        Box::pin(corelog_ring::retry::through_shortage(index, |index| cut_txn_index(&index.0, index.1))).await.1
+        Box::pin(corelog_ring::retry::through_shortage(Disk::of(&index.0), index, |index| {
+            cut_txn_index(&index.0, index.1)
+        }))
+        .await
+        .1
     }
 }
 

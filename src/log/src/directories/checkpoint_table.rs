@@ -109,6 +109,10 @@ impl CheckpointTable {
         self.changed[file as usize].store(true, Ordering::SeqCst);
     }
 
+    pub fn has_changes(&self) -> bool {
+        self.changed.iter().any(|mark| mark.load(Ordering::SeqCst))
+    }
+
     /// Clears the marks and returns the files that had one. A snapshot taken after this has all their changes.
     pub fn take_changed(&self) -> Vec<CheckpointFile> {
         let take = |file: &CheckpointFile| self.changed[*file as usize].swap(false, Ordering::SeqCst);

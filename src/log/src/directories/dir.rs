@@ -13,6 +13,7 @@ use corelog_base::topic::CLUSTER_METADATA_TOPIC;
 use corelog_base::{Offset, TopicPartition, Uuid};
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties, MetaPropertiesError};
 use corelog_ring::file::{File, OpenMode};
+use corelog_ring::runtime::Disk;
 use corelog_ring::{copy, fs};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -156,6 +157,9 @@ impl LogDir {
             io::ErrorKind::WouldBlock => LogDirError::Locked(path.to_owned()),
             _ => io(e),
         })?;
+        Disk::register(path);
+        // The quorum's syncs must not queue behind those of the partitions.
+        Disk::register(&path.join(format!("{CLUSTER_METADATA_TOPIC}-0")));
         let meta = fs::read(&path.join(META_PROPERTIES)).map_err(io)?;
         let meta = MetaProperties::parse(&meta).map_err(|why| LogDirError::BadMetaProperties(path.to_owned(), why))?;
         if let Some(missing) = journal::replay(path, &lock).map_err(io)?.describe_missing() {
@@ -341,6 +345,11 @@ impl LogDir {
     /// begin with these offsets.
     pub fn forget(&self, partition: &TopicPartition) {
         self.checkpoints.update(partition, |offsets| *offsets = Offsets::default());
+    }
+
+    /// Whether [`Self::write_checkpoints`] has anything to write.
+    pub fn has_checkpoint_changes(&self) -> bool {
+        self.checkpoints.has_changes()
     }
 
     /// Writes the checkpoint files that changed. Updates do not wait for the encoding or the disk.

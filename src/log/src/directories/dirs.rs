@@ -15,6 +15,7 @@ use crate::recovery::recover::load_epochs;
 use crate::removal::stray::set_aside_log;
 use crate::removal::{Cause, Reason, disk};
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition, Uuid};
+use corelog_ring::runtime::Disk;
 use corelog_ring::{errno, fs};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
@@ -237,6 +238,11 @@ impl LogDirs {
     /// The directory that holds a partition.
     pub fn of_partition(&self, partition: &TopicPartition) -> Option<&LogDir> {
         self.dirs.get(self.place_of(partition)?)
+    }
+
+    /// The threads for blocking calls on a partition's files.
+    pub fn disk_of(&self, partition: &TopicPartition) -> Disk {
+        self.of_partition(partition).map(|dir| Disk::of(dir.path())).unwrap_or_default()
     }
 
     /// Renames the directory of a closed log for deletion, and frees its name. Returns the new path, for

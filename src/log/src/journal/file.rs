@@ -7,7 +7,8 @@ use crate::directories::dirs::LogDirs;
 use crate::removal::{Reason, disk};
 use corelog_base::local::join_all;
 use corelog_ring::file::{DurableFile, DurableWriteError, WeakFile};
-use corelog_ring::{errno, fs, runtime};
+use corelog_ring::runtime::Disk;
+use corelog_ring::{errno, fs};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -104,7 +105,7 @@ impl JournalFile {
 
     async fn fit_to_free_space(&mut self) {
         let path = self.guard.clone();
-        if let Ok((free, _)) = runtime::blocking(move || fs::free_and_total_bytes(&path)).await {
+        if let Ok((free, _)) = Disk::of(&path).run_append(move || fs::free_and_total_bytes(&path)).await {
             let share = (free / (FREE_SPACE_PART * self.files)).max(1).next_multiple_of(FILE_BYTES_MIN);
             self.bytes_max = self.configured_bytes.min(share);
         }
@@ -144,7 +145,7 @@ impl JournalFile {
             return Ok(file.clone());
         }
         let (path, guard) = (self.path.clone(), self.guard.clone());
-        let file = runtime::blocking(move || {
+        let file = Disk::of(&path).run_append(move || {
             fs::create_dir(&guard)?;
             let file = DurableFile::create(&path)?;
             path.parent().map_or(Ok(()), fs::sync_dir).map(|()| file)
@@ -169,7 +170,7 @@ impl JournalFile {
         // Copies of deleted records must not stay behind the part of the file that is in use.
         let len = self.position.min(self.bytes_max);
         let shorter = Some(len).filter(|len| *len < self.len);
-        let emptied = runtime::blocking(move || disk::recycle_journal(&file, shorter));
+        let emptied = Disk::of(&self.path).run(move || disk::recycle_journal(&file, shorter));
         match emptied.await {
             Err(error) if !errno::is_disk_full(&error) => return Err(error),
             _ => {}
@@ -193,21 +194,22 @@ impl JournalFile {
             }
         }
         let dirs = dirs.clone();
-        runtime::blocking(move || dirs.dirs()[dir].sync_file_system()).await
+        Disk::of(&self.path).run(move || dirs.dirs()[dir].sync_file_system()).await
     }
 
     /// Removes an empty file from the disk.
     pub async fn remove(&mut self) -> io::Result<()> {
         let (file, path, guard) = (self.file.take(), self.path.clone(), self.guard.clone());
         self.len = 0;
-        runtime::blocking(move || {
-            // The last close frees the blocks, which may take long.
-            disk::delete_file(&path, Reason::Copied).inspect(|()| drop(file))?;
-            // If it stays, the next shutdown or start removes it.
-            drop(disk::delete_auxiliary_dir(&guard));
-            Ok(())
-        })
-        .await
+        Disk::of(&path)
+            .run(move || {
+                // The last close frees the blocks, which may take long.
+                disk::delete_file(&path, Reason::Copied).inspect(|()| drop(file))?;
+                // If it stays, the next shutdown or start removes it.
+                drop(disk::delete_auxiliary_dir(&guard));
+                Ok(())
+            })
+            .await
     }
 }
 
@@ -217,7 +219,7 @@ async fn sync_in_turn(segments: &[(&Marker, &CoveredSegment)]) -> io::Result<()>
             Some(file) => file.fdatasync().await?,
             None => {
                 let path = marker.segment_path(&segment.dir);
-                runtime::blocking(move || sync_if_there(&path)).await?;
+                Disk::of(&path).run(move || sync_if_there(&path)).await?;
             }
         }
     }

@@ -9,7 +9,7 @@ use crate::reading::range::FileRange;
 use crate::reading::read::ReadPlan;
 use crate::segment::TxnIndexState;
 use corelog_base::Offset;
-use corelog_ring::runtime;
+use corelog_ring::runtime::Disk;
 use std::io;
 use std::path::PathBuf;
 
@@ -65,7 +65,8 @@ impl AbortedLookup {
     /// # Errors
     /// The disk, or an index that is malformed, short or missing: what may be aborted must not be told as committed.
     pub async fn run(self) -> io::Result<Vec<(i64, i64)>> {
-        runtime::blocking(move || {
+        let disk = self.indexes.first().map(|(path, ..)| Disk::of(path)).unwrap_or_default();
+        disk.run_read(move || {
             let mut found = self.read()?;
             if let Some(FileRange { file, position, len, .. }) = self.range.filter(|_| found.len() > UNBOUNDED_LIST_MAX)
             {

@@ -13,7 +13,7 @@ use crate::segment::Segment;
 use corelog_base::Offset;
 use corelog_record::header::HEADER_LEN;
 use corelog_ring::file::{File, OpenMode};
-use corelog_ring::runtime;
+use corelog_ring::runtime::Disk;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -87,7 +87,7 @@ impl SegmentView {
             return Ok(file.clone());
         }
         let path = self.path_of(FileKind::Log);
-        let file = runtime::blocking(move || open_even_if_deleted(&path, OpenMode::ReadWrite)).await?;
+        let file = Disk::of(&path).run_read(move || open_even_if_deleted(&path, OpenMode::ReadWrite)).await?;
         self.file = Some(file.clone());
         Ok(file)
     }
@@ -129,7 +129,7 @@ impl SegmentView {
     /// `None` if the file is gone. It is then rebuilt.
     pub(crate) async fn open_index(&self, kind: FileKind) -> io::Result<Option<File>> {
         let path = self.path_of(kind);
-        match runtime::blocking(move || open_even_if_deleted(&path, OpenMode::Read)).await {
+        match Disk::of(&path).run_read(move || open_even_if_deleted(&path, OpenMode::Read)).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.suspects.add(self.base);
                 Ok(None)

@@ -36,6 +36,8 @@ const STEP_BYTES: u64 = 4 << 20;
 const FULL_BYTES: (u32, u32) = (8 << 20, 1 << 30);
 /// A repair that adds records leaves a tenth of the disk free, or so many bytes: an operator may have deleted them to make room.
 const RESERVE_BYTES_MAX: u64 = 4 << 30;
+/// Nobody removes fewer bytes than these to make room.
+const REMOVED_BYTES_MIN: u64 = 4 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hole {
@@ -126,6 +128,16 @@ impl Log {
         }
     }
 
+    /// An estimate of the missing bytes before the first record, if a segment that ends at `end` is among them. Zero for a log
+    /// without retention, whose oldest records nobody would remove on purpose.
+    pub fn removed_start_bytes(&self, end: Offset) -> u64 {
+        let first = self.segment_sizes().find(|(_, size)| *size > 0).map(|(base, _)| base);
+        first.filter(|first| self.config.delete && end <= *first).map_or(0, |first| {
+            let bytes_per_offset = self.size_bytes() / self.written_offset().since(first).max(1).unsigned_abs();
+            bytes_per_offset.saturating_mul(first.since(self.local_start_offset()).max(0).unsigned_abs())
+        })
+    }
+
     /// Queues a roll, unless the segment `base` is closed or about to be. Only a closed segment can be replaced.
     pub fn roll_if_active(&mut self, base: Offset, now: Now) {
         if self.accepted_base <= base && self.accepted.size > 0 {
@@ -205,11 +217,20 @@ impl SegmentRepair {
     }
 
     /// The free bytes that the disk lacks for `growth` bytes that the old segment did not have. A little always fits.
-    pub fn missing_room_to_grow(&self, growth: u64, reserve_min: u64) -> io::Result<u64> {
+    pub fn missing_room_to_grow(&self, growth: u64) -> io::Result<u64> {
         let (free, total) = fs::free_and_total_bytes(&self.dir)?;
         let reserve = RESERVE_BYTES_MAX.min(total / 10);
         // The copied bytes become free again with the old segment.
-        Ok(if growth < reserve / 100 { 0 } else { reserve.max(reserve_min).saturating_sub(free + self.copied) })
+        Ok(if growth < reserve / 100 { 0 } else { reserve.saturating_sub(free + self.copied) })
+    }
+
+    /// The free bytes that the disk lacks to fetch `removed` bytes of the oldest segments again. Operators remove those to make
+    /// room, so they come back only if all of them fit into a tenth of the free bytes.
+    pub fn missing_room_for_start(&self, removed: u64) -> io::Result<u64> {
+        if removed < REMOVED_BYTES_MIN {
+            return Ok(0);
+        }
+        Ok(removed.saturating_mul(10).saturating_sub(fs::free_and_total_bytes(&self.dir)?.0))
     }
 
     pub fn is_full(&self) -> bool {

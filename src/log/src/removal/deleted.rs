@@ -7,6 +7,7 @@ use crate::removal::disk;
 use corelog_base::Offset;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::runtime;
+use corelog_ring::runtime::Disk;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -50,13 +51,11 @@ pub fn take_deletion_evidence(renamed: &mut Vec<PathBuf>) -> Vec<PathBuf> {
 
 /// Removes files after `delay`, in the background of the calling core. That one is gone by then is no error.
 pub fn remove_after(paths: Vec<PathBuf>, delay: Duration) {
-    if paths.is_empty() {
-        return;
-    }
+    let Some(threads) = paths.first().map(|path| Disk::of(path)) else { return };
     runtime::spawn_background(async move {
         runtime::sleep(delay).await;
         let remove = move || paths.iter().try_for_each(|path| disk::delete_auxiliary(path));
-        if let Err(e) = runtime::blocking_for_deletions(remove).await {
+        if let Err(e) = threads.run_deletion(remove).await {
             tracing::warn!(error = %e, "cannot remove deleted segment files; the next start removes them");
         }
     })
@@ -67,7 +66,7 @@ pub fn remove_after(paths: Vec<PathBuf>, delay: Duration) {
 pub fn remove_dir_after(path: PathBuf, delay: Duration) {
     runtime::spawn_background(async move {
         runtime::sleep(delay).await;
-        if let (Err(error), path) = runtime::blocking_for_deletions(move || (disk::delete_auxiliary_dir(&path), path)).await {
+        if let (Err(error), path) = Disk::of(&path).run_deletion(move || (disk::delete_auxiliary_dir(&path), path)).await {
             tracing::warn!(dir = %path.display(), %error, "cannot remove the files of a deleted log; the next start removes them");
         }
     })

@@ -19,8 +19,6 @@ pub struct StrayEvidence {
     pub deleted_topic: Option<Uuid>,
     pub replica: Option<HealthyReplica>,
     pub compared: Option<Compared>,
-    /// An operator has ordered the rebuild, all elections since were clean, and this is the high watermark.
-    pub ordered_rebuild_end: Option<Offset>,
 }
 
 impl StrayEvidence {
@@ -31,10 +29,6 @@ impl StrayEvidence {
             (_, Some(topic_id)) => return Some(Reason::ReplicaDeleted(topic_id)),
             (_, None) => self.replica?,
         };
-        let is_replaced = matches!(cause, Cause::Rebuild | Cause::MissedTombstones);
-        if is_replaced && self.ordered_rebuild_end.is_some_and(|end| replica.safe_end >= end) {
-            return Some(Reason::Operator);
-        }
         match self.compared.filter(|compared| replica.safe_end >= compared.shared_end)?.needed_until {
             Some(end) => (replica.log_start >= end).then_some(Reason::BelowLogStart(replica.log_start)),
             None => Some(Reason::Copied),
@@ -69,12 +63,5 @@ mod tests {
             }
             assert_eq!([Cause::Unknown, Cause::Journal].map(|cause| evidence(compared).reason(cause)), [None; 2]);
         }
-    }
-
-    #[test]
-    fn an_ordered_rebuild_drops_the_old_log_once_the_new_one_is_durable() {
-        let ordered = |end| StrayEvidence { ordered_rebuild_end: Some(Offset(end)), ..evidence(None) };
-        assert_eq!([50, 51].map(|end| ordered(end).reason(Cause::Rebuild)), [Some(Reason::Operator), None]);
-        assert_eq!(ordered(50).reason(Cause::Truncation), None);
     }
 }

@@ -99,5 +99,5 @@ impl CatchUpCache {
 
 /// Off the core, because the kernel may wait for other CPUs.
 fn evict(file: File, range: Range<u64>) {
-    drop(runtime::blocking_for_reads(move || file.forget_cached_range(range)));
+    drop(file.disk().run_read(move || file.forget_cached_range(range)));
 }

@@ -8,7 +8,6 @@ use crate::cold::catch_up::{CATCH_UP_CACHE, CatchUpCache};
 use crate::errno;
 use crate::file::File;
 use crate::process::limits;
-use crate::runtime;
 use std::io;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
@@ -46,13 +45,13 @@ impl File {
         if bound.is_some_and(|cache| !cache.admit(self, start..ahead.end.max(next))) {
             return false;
         }
-        if runtime::blocking_for_reads(move || file.load(start..next, sink)).await.is_err() {
+        if file.disk().run_read(move || file.load(start..next, sink)).await.is_err() {
             return false;
         }
         let file = self.clone();
         if !ahead.is_empty() {
             // Whoever gets there reports a failure.
-            drop(runtime::blocking_for_reads(move || file.load(ahead, sink)));
+            drop(file.disk().run_read(move || file.load(ahead, sink)));
         }
         true
     }

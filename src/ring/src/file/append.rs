@@ -3,7 +3,7 @@
 //! ext4 never completes buffered io_uring writes inline: each costs a kernel worker, two to four times the CPU. XFS does,
 //! but not always: of large appends to new blocks a part goes to workers too, which costs a third more in all. So on both
 //! (and on tmpfs, which cannot block) a plain `pwritev` on the shard is taken while the device is healthy; after a second
-//! one that waited over 5 ms the kernel's workers do it for a while, so that a slow disk stalls no shard.
+//! one that waited over 5 ms the disk's threads do it until their writes are quick again, so that a slow disk stalls no shard.
 
 use crate::cold::residency::{KnownResidency, Residency};
 use crate::file::read_failures::ReadFailures;
@@ -42,12 +42,14 @@ impl AppendPath {
     }
 }
 
-/// A plain write longer than this sends the next ones to kernel workers.
-const SLOW_WRITE: Duration = Duration::from_millis(5);
+/// A plain write longer than this sends the next ones to the disk's threads.
+pub(super) const SLOW_WRITE: Duration = Duration::from_millis(5);
 /// For so many times as long as it took, so that a shard's thread waits for a small part of its time at most.
 const AVOID_PLAIN_TIMES: u32 = 20;
 /// A slow write within this time after the last such while makes the next one twice as long.
 const SOON_AGAIN: Duration = Duration::from_secs(10);
+/// The kernel throttles a write in proportion to its size, so a watched device gets no larger one from a core.
+const WATCHED_WRITE_BYTES_MAX: usize = 2 << 20;
 /// No while is longer.
 const AVOID_PLAIN_MAX: Duration = Duration::from_secs(2);
 /// After a slow write it is asked of each whether the thread waited in it: that question costs a tenth of a small append.
@@ -62,7 +64,11 @@ pub(crate) struct Device {
     pub(crate) reserves_blocks: bool,
     /// Whether io_uring is known to start a direct, synced write without waiting for the device.
     pub(crate) writes_directly: bool,
+    /// Whether a write holds a lock that reads of cached pages need, as on XFS.
+    pub(crate) locks_out_readers: bool,
     plain_again_at: AtomicU64,
+    /// The writes on the disk's threads that began before `plain_again_at`. While one is left, the disk may be hung.
+    pub(super) probing_writes: AtomicU64,
     /// How long plain writes were last avoided, in nanoseconds.
     avoided_for: AtomicU64,
     watched_until: AtomicU64,
@@ -84,7 +90,12 @@ impl Device {
 
     fn new(kind: &FsKind) -> Self {
         let writes_directly = matches!(kind, FsKind::Ext4 | FsKind::Xfs);
-        Self { reserves_blocks: *kind == FsKind::Ext4, writes_directly, ..Self::with_path(AppendPath::for_fs(kind)) }
+        Self {
+            reserves_blocks: *kind == FsKind::Ext4,
+            locks_out_readers: *kind == FsKind::Xfs,
+            writes_directly,
+            ..Self::with_path(AppendPath::for_fs(kind))
+        }
     }
 
     /// The device of a simulated file. It has no page cache to ask about or to bypass.
@@ -104,6 +115,8 @@ impl Device {
             path,
             reserves_blocks: false,
             writes_directly: false,
+            locks_out_readers: false,
+            probing_writes: AtomicU64::new(0),
             plain_again_at: AtomicU64::new(0),
             avoided_for: AtomicU64::new(0),
             watched_until: AtomicU64::new(0),
@@ -111,6 +124,11 @@ impl Device {
             residency: KnownResidency::new(),
             read_failures: ReadFailures::default(),
         }
+    }
+
+    /// Whether `fstat` is known not to wait, as it may on NFS or FUSE.
+    pub(super) fn is_local(&self) -> bool {
+        self.path == AppendPath::Plain
     }
 
     /// Whether to try an uncached read.
@@ -126,10 +144,23 @@ impl Device {
     /// The path for a write that begins at `now`.
     #[inline]
     pub(crate) fn path(&self, now: Instant) -> AppendPath {
-        if self.path == AppendPath::Plain && now.0 < self.plain_again_at.load(Ordering::Relaxed) {
-            return AppendPath::Ring;
-        }
-        self.path
+        if self.is_slow(now) { AppendPath::Ring } else { self.path }
+    }
+
+    #[inline]
+    pub(super) fn was_slow_lately(&self, now: Instant) -> bool {
+        now.0 < self.plain_again_at.load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(super) fn is_slow(&self, now: Instant) -> bool {
+        self.was_slow_lately(now) || self.probing_writes.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether a write of `len` bytes belongs on the disk's threads.
+    #[inline]
+    pub(super) fn needs_worker(&self, now: Instant, len: usize) -> bool {
+        self.is_slow(now) || (len > WATCHED_WRITE_BYTES_MAX && self.is_watched(now))
     }
 
     /// Whether a plain write that begins at `now` has to tell [`Self::plain_write_took`] if its thread waited.
@@ -181,6 +212,17 @@ mod tests {
         device.plain_write_took(start, slow, || Some(true));
         assert_eq!(device.path(slow.plus_ms(199)), AppendPath::Ring);
         assert_eq!(device.path(slow.plus_ms(200)), AppendPath::Plain);
+    }
+
+    #[test]
+    fn a_write_that_hangs_keeps_the_next_ones_off_the_core_and_so_does_a_large_size() {
+        let (device, start) = (Device::new(&FsKind::Xfs), Instant(1_000_000_000));
+        assert!(!device.needs_worker(start, usize::MAX));
+        device.plain_write_took(start, start.plus_ms(10), || Some(true));
+        let later = start.plus_ms(30_000);
+        assert_eq!([0, 1].map(|more| device.needs_worker(later, WATCHED_WRITE_BYTES_MAX + more)), [false, true]);
+        device.probing_writes.store(1, Ordering::Relaxed);
+        assert!(device.needs_worker(later, 1));
     }
 
     #[test]

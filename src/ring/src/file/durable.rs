@@ -7,7 +7,6 @@ use super::{File, OpenMode};
 use crate::buffer::Buffer;
 use crate::file::descriptor::Descriptor;
 use crate::reactor::{Core, FileCall, Keep, SendParts};
-use crate::runtime;
 use crate::{AppendPath, clock, errno};
 use bytes::Bytes;
 use std::io;
@@ -177,7 +176,7 @@ impl DurableFile {
             }
         }
         let file = self.file.clone();
-        runtime::blocking(move || file.write_at(&bytes, position)).await
+        file.disk().run_append(move || file.write_at(&bytes, position)).await
     }
 }
 

@@ -19,6 +19,7 @@ use super::reactor::{Core, FileCall, Keep, Owner, Request};
 use crate::cold::chunks::ColdChunks;
 use crate::file::descriptor::Descriptor;
 use crate::file::read_failures::ReadCheck;
+use crate::runtime::Disk;
 pub use durable::{BLOCK_BYTES, Blocks, DurableFile, DurableWriteError};
 use nix::sys::statfs;
 use recent_writes::FileTail;
@@ -27,12 +28,15 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 /// `RWF_DONTCACHE` (Linux 6.14): what had to be read from the disk does not stay in the page cache; what is written goes
 /// to the device at once.
 pub(super) const RWF_DONTCACHE: i32 = 0x80;
+
+/// The last close of a deleted file takes about a millisecond at this size.
+const SLOW_CLOSE_BYTES_MIN: u64 = 2 << 20;
 
 /// Whether bytes read from the disk shall stay in the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,8 +87,13 @@ impl Drop for Counted {
 
 struct Inner {
     file: Descriptor,
+    /// Dropped after `file`.
+    last_close: Option<LastClose>,
     _counted: Counted,
     device: Arc<Device>,
+    disk: Disk,
+    /// The appends that are on the disk's threads.
+    worker_writes: AtomicU32,
     /// Where the blocks reserved for appends end.
     reserved_to: AtomicU64,
     /// See [`File::cuts`].
@@ -98,11 +107,14 @@ struct Inner {
 }
 
 impl Inner {
-    fn new(file: Descriptor, device: Arc<Device>, #[cfg(any(test, feature = "test-support"))] path: &Path) -> Self {
+    fn new(file: Descriptor, device: Arc<Device>, path: &Path) -> Self {
         Self {
             file,
             _counted: Counted::new(),
             device,
+            last_close: None,
+            disk: Disk::of(path),
+            worker_writes: AtomicU32::new(0),
             reserved_to: AtomicU64::new(0),
             cuts: AtomicU64::new(0),
             cold: ColdChunks::default(),
@@ -111,6 +123,28 @@ impl Inner {
             #[cfg(any(test, feature = "test-support"))]
             path: path.to_owned(),
         }
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        if let Descriptor::Real(file) = &self.file
+            && self.device.is_local()
+            && Core::try_with(|_| ()).is_some()
+            && file.metadata().is_ok_and(|it| it.nlink() == 0 && it.len() >= SLOW_CLOSE_BYTES_MIN)
+        {
+            self.last_close = Some(LastClose(file.try_clone().ok(), self.disk));
+        }
+    }
+}
+
+/// A second descriptor of a deleted file. Its close frees the pages and blocks, so a core leaves that to another thread.
+struct LastClose(Option<std::fs::File>, Disk);
+
+impl Drop for LastClose {
+    fn drop(&mut self) {
+        let file = self.0.take();
+        drop(self.1.run(move || drop(file)));
     }
 }
 
@@ -141,10 +175,6 @@ impl File {
         Self::of(Descriptor::open(path, mode)?, path)
     }
 
-    #[cfg_attr(
-        not(any(test, feature = "test-support")),
-        expect(unused_variables, reason = "only faults need the path")
-    )]
     fn of(file: Descriptor, path: &Path) -> io::Result<Self> {
         let device = match &file {
             Descriptor::Real(file) => Device::of(file.metadata()?.dev(), || {
@@ -152,12 +182,7 @@ impl File {
             }),
             Descriptor::Simulated(_) => Device::simulated(),
         };
-        Ok(Self(Arc::new(Inner::new(
-            file,
-            device,
-            #[cfg(any(test, feature = "test-support"))]
-            path,
-        ))))
+        Ok(Self(Arc::new(Inner::new(file, device, path))))
     }
 
     /// A reference that does not keep the file open.
@@ -183,6 +208,16 @@ impl File {
 
     pub(super) fn device(&self) -> &Device {
         &self.0.device
+    }
+
+    /// The threads for blocking calls on this file.
+    pub fn disk(&self) -> Disk {
+        self.0.disk
+    }
+
+    /// Whether a read could sleep behind an append, even if its pages are cached.
+    pub(crate) fn may_be_locked(&self) -> bool {
+        self.0.device.locks_out_readers && self.0.worker_writes.load(Ordering::Relaxed) > 0
     }
 
     pub(super) fn cold_chunks(&self) -> &ColdChunks {

@@ -74,21 +74,29 @@ impl File {
     ) -> io::Result<Buffer> {
         let end = pos + len as u64;
         while pos < end {
-            let (room, spare) = buffer.spare();
-            let want = spare.min((end - pos) as usize) as u32;
+            let want = buffer.spare().1.min((end - pos) as usize);
             let uncached = uncached && self.0.device.uncached_reads();
             let flags = if uncached { RWF_DONTCACHE } else { 0 };
-            let read = FileCall::Read { room, len: want, position: pos, flags, off_core };
-            let (result, keep) = self.by_ring(core, read, Keep::Buffer(buffer)).await;
-            let Keep::Buffer(returned) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
-            buffer = returned;
-            let result = match errno::of(result) {
-                Err(e) if errno::is_without_worker(&e) => self.plain_read(&mut buffer, pos, want as usize, 0),
-                result => result.inspect(|n| {
+            // The ring would retry such a read on the core, and wait there for the file's lock.
+            let may_block = self.may_be_locked() || self.0.device.is_slow(crate::clock::mono());
+            let mut result = Err(io::Error::from_raw_os_error(libc::ECANCELED));
+            // Only a read that leaves the core occupies one of the ring's workers.
+            let permit = off_core.then(|| self.disk().ring_permit());
+            if !may_block && permit.as_ref().is_none_or(Option::is_some) {
+                let read = FileCall::Read { room: buffer.spare().0, len: want as u32, position: pos, flags, off_core };
+                let (outcome, keep) = self.by_ring(core, read, Keep::Buffer(buffer)).await;
+                let Keep::Buffer(returned) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
+                buffer = returned;
+                result = errno::of(outcome).inspect(|n| {
                     // SAFETY: the kernel wrote `n` bytes into the spare room it was given.
                     unsafe { buffer.filled(*n) };
-                }),
-            };
+                });
+            }
+            if result.as_ref().is_err_and(errno::is_without_worker) {
+                let file = self.clone();
+                let read = move || (file.plain_read(&mut buffer, pos, want, flags), buffer);
+                (result, buffer) = self.disk().run_read(read).await;
+            }
             match result {
                 Ok(0) => break,
                 Ok(n) => pos += n as u64,

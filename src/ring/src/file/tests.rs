@@ -7,9 +7,12 @@ use bytes::Bytes;
 impl File {
     /// The same file on a device of which nothing is known yet.
     pub(crate) fn on_device_of_its_own(self) -> Self {
-        let inner = Arc::try_unwrap(self.0).ok().unwrap();
-        let device = Arc::new(Device::with_path(AppendPath::Plain));
-        Self(Arc::new(Inner::new(inner.file, device, &inner.path)))
+        self.on_device(Device::with_path(AppendPath::Plain))
+    }
+
+    fn on_device(mut self, device: Device) -> Self {
+        Arc::get_mut(&mut self.0).unwrap().device = Arc::new(device);
+        self
     }
 }
 
@@ -36,9 +39,8 @@ fn the_ring_and_the_plain_path_write_the_same() {
     on_each_backend(async || {
         for path in [AppendPath::Ring, AppendPath::Plain] {
             let (_dir, file) = new_file();
-            let inner = Arc::try_unwrap(file.0).ok().unwrap();
-            let device = Arc::new(Device::with_path(path));
-            let file = File(Arc::new(Inner::new(inner.file, device, &inner.path)));
+            let device = Device::with_path(path);
+            let file = file.on_device(device);
             file.write_vectored(vec![Bytes::from_static(b"one "), Bytes::new(), Bytes::from_static(b"two")], 0)
                 .await
                 .unwrap();
@@ -60,8 +62,7 @@ fn a_write_is_tried_at_once_only_where_one_call_on_the_core_can_do_it() {
     assert!(errno::is_disk_full(&file.try_write_vectored(&parts, 0).unwrap().unwrap_err()));
     file.try_write_vectored(&parts, 0).unwrap().unwrap();
 
-    let inner = Arc::try_unwrap(file.0).ok().unwrap();
-    let file = File(Arc::new(Inner::new(inner.file, Arc::new(Device::with_path(AppendPath::Ring)), &inner.path)));
+    let file = file.on_device(Device::with_path(AppendPath::Ring));
     assert!(file.try_write_vectored(&parts, 7).is_none());
     assert_eq!(std::fs::read(dir.path().join("f")).unwrap(), b"one two");
 }
@@ -71,11 +72,7 @@ fn where_the_kernel_can_make_no_worker_thread_the_same_is_done_plainly() {
     use crate::fault::{self, Op};
     on_each_backend(async || {
         let (dir, file) = new_file();
-        let file = File(Arc::new(Inner::new(
-            Arc::try_unwrap(file.0).ok().unwrap().file,
-            Arc::new(Device::with_path(AppendPath::Ring)),
-            &dir.path().join("f"),
-        )));
+        let file = file.on_device(Device::with_path(AppendPath::Ring));
         fault::inject(dir.path(), Op::Ring, libc::ECANCELED, 3);
         file.write_vectored(vec![Bytes::from_static(b"one "), Bytes::from_static(b"two")], 0).await.unwrap();
         file.fdatasync().await.unwrap();
@@ -139,4 +136,19 @@ fn files_work_without_a_runtime_too() {
     let mut future = Box::pin(future);
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
     assert_eq!(future.as_mut().poll(&mut cx), std::task::Poll::Ready(Bytes::from_static(b"x")));
+}
+
+#[test]
+fn a_slow_device_is_written_and_read_by_the_threads_of_its_disk() {
+    use crate::fault::{self, Op};
+    on_each_backend(async || {
+        let ((dir, file), device) = (new_file(), Device::with_path(AppendPath::Plain));
+        device.probing_writes.store(1, Ordering::Relaxed);
+        let file = file.on_device(device);
+        fault::inject(dir.path(), Op::Ring, libc::EIO, 2);
+        assert!(file.try_write_vectored(&[io::IoSlice::new(b"abc")], 0).is_none());
+        file.write_vectored(vec![Bytes::from_static(b"abc")], 0).await.unwrap();
+        assert_eq!(file.read(1, 10).await.unwrap(), &b"bc"[..]);
+        assert_eq!(file.0.worker_writes.load(Ordering::Relaxed), 0);
+    });
 }

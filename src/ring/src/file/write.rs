@@ -1,11 +1,14 @@
 //! Appends and syncs that do not block the core.
 
 use super::File;
+use super::append::SLOW_WRITE;
 use crate::AppendPath;
+use crate::clock;
 use crate::errno;
 use crate::file::descriptor::Descriptor;
 use crate::process::limits;
 use crate::reactor::{Core, FileCall, IOVECS_MAX, Keep, SendParts};
+use crate::runtime::Blocking;
 use crate::watchdog;
 use bytes::Bytes;
 use corelog_base::Instant;
@@ -46,8 +49,8 @@ impl File {
         if matches!(self.0.file, Descriptor::Simulated(_)) || parts.len() > IOVECS_MAX {
             return None;
         }
-        let (begun, len) = (crate::clock::mono(), parts.iter().map(|part| part.len()).sum::<usize>());
-        if self.0.device.path(begun) == AppendPath::Ring {
+        let (begun, len) = (clock::mono(), parts.iter().map(|part| part.len()).sum::<usize>());
+        if self.0.device.path(begun) == AppendPath::Ring || self.0.device.needs_worker(begun, len) {
             return None;
         }
         #[cfg(any(test, feature = "test-support"))]
@@ -83,10 +86,11 @@ impl File {
     async fn write_parts(&self, mut parts: Vec<Bytes>, mut pos: u64) -> io::Result<()> {
         parts.retain(|part| !part.is_empty());
         while !parts.is_empty() {
-            let begun = crate::clock::mono();
-            let ring = matches!(self.0.device.path(begun), AppendPath::Ring).then(|| Core::try_with(Clone::clone));
-            let result = match ring.flatten() {
-                Some(core) => {
+            let begun = clock::mono();
+            let len = parts.iter().map(Bytes::len).sum();
+            let result = match Core::try_with(Clone::clone) {
+                Some(_) if self.0.device.needs_worker(begun, len) => self.write_on_worker(parts.clone(), pos).await,
+                Some(core) if self.0.device.path(begun) == AppendPath::Ring => {
                     let vectors = SendParts::new(parts);
                     let iovecs = vectors.iovecs();
                     let count = iovecs.len() as u32;
@@ -99,7 +103,7 @@ impl File {
                         result => result,
                     }
                 }
-                None => self.timed_write(&io_slices(&parts), pos, begun),
+                _ => self.timed_write(&io_slices(&parts), pos, begun),
             };
             let done = match result {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
@@ -113,18 +117,39 @@ impl File {
         Ok(())
     }
 
+    /// A write on the disk's threads. Its duration tells the device whether the next ones may return to the core.
+    fn write_on_worker(&self, parts: Vec<Bytes>, pos: u64) -> Blocking<io::Result<usize>> {
+        let (file, probes) = (self.clone(), u64::from(self.0.device.was_slow_lately(clock::mono())));
+        self.0.device.probing_writes.fetch_add(probes, Ordering::Relaxed);
+        self.0.worker_writes.fetch_add(1, Ordering::Relaxed);
+        self.disk().run_append(move || {
+            let (begun, waits, cpu_ns) = (clock::mono(), limits::thread_waits(), clock::cpu_of_this_thread());
+            let result = file.reserve_and_write(&io_slices(&parts), pos);
+            let ended = clock::mono();
+            file.0.device.plain_write_took(begun, ended, || {
+                let cpu = Duration::from_nanos(clock::cpu_of_this_thread().saturating_sub(cpu_ns));
+                Some(limits::thread_waits() != waits && ended.since(begun) > cpu + SLOW_WRITE)
+            });
+            file.0.worker_writes.fetch_sub(1, Ordering::Relaxed);
+            file.0.device.probing_writes.fetch_sub(probes, Ordering::Relaxed);
+            result
+        })
+    }
+
+    fn reserve_and_write(&self, parts: &[IoSlice<'_>], pos: u64) -> io::Result<usize> {
+        if self.0.device.reserves_blocks {
+            self.reserve_ahead(pos, parts.iter().map(|part| part.len()).sum());
+        }
+        self.plain_write(parts, pos)
+    }
+
     /// A write on the core. Its duration tells the device whether the next ones have to leave the core.
     fn timed_write(&self, parts: &[IoSlice<'_>], pos: u64, begun: Instant) -> io::Result<usize> {
         let waits = self.0.device.is_watched(begun).then(|| waits_before_write(begun));
-        let result = watchdog::watched(self.fd(), || {
-            if self.0.device.reserves_blocks {
-                self.reserve_ahead(pos, parts.iter().map(|part| part.len()).sum());
-            }
-            self.plain_write(parts, pos)
-        });
+        let result = watchdog::watched(self.fd(), || self.reserve_and_write(parts, pos));
         let waited = || waits.map(|before| limits::thread_waits() != before);
-        let ended = crate::clock::mono();
-        crate::clock::note_io(ended);
+        let ended = clock::mono();
+        clock::note_io(ended);
         self.0.device.plain_write_took(begun, ended, waited);
         LAST_WRITE.set(waits.filter(|_| ended.since(begun) < WITHOUT_WAIT).map(|waits| (ended, waits)));
         result
@@ -151,7 +176,7 @@ impl File {
         errno::of_call(n)
     }
 
-    /// `fdatasync` through the ring: the shard goes on meanwhile.
+    /// `fdatasync` through the ring or on the disk's threads: the shard goes on meanwhile.
     ///
     /// # Errors
     /// After an error the bytes may be lost although a second try succeeds: the log dir must be given up. None of them
@@ -163,17 +188,16 @@ impl File {
             return file.sync_slowly().await;
         }
         let Some(core) = Core::try_with(Clone::clone) else { return self.sync_data() };
-        loop {
+        while let Some(_permit) = self.disk().ring_permit() {
             let (result, _) = self.by_ring(&core, FileCall::SyncData, Keep::Nothing).await;
             match errno::of(result) {
                 Ok(_) => return Ok(()),
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) if errno::is_without_worker(&e) => {
-                    let file = self.clone();
-                    return crate::runtime::blocking(move || file.sync_data()).await;
-                }
+                Err(e) if errno::is_without_worker(&e) => break,
                 Err(e) => return errno::of_sync(Err(e)),
             }
         }
+        let file = self.clone();
+        self.disk().run(move || file.sync_data()).await
     }
 }

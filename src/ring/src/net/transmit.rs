@@ -169,6 +169,9 @@ impl Stream {
                 self.send_buffer(bytes, if left > 0 { libc::MSG_MORE } else { 0 }).await?;
                 continue;
             };
+            if file.may_be_locked() {
+                return Box::pin(self.read_and_send(file, position, left)).await;
+            }
             match self.sendfile_now(file, position, chunk) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(sent) => {
@@ -189,7 +192,7 @@ impl Stream {
         Ok(())
     }
 
-    /// One `sendfile(2)`. It does not block: the socket is non-blocking and the pages are there.
+    /// One `sendfile(2)`. It does not block: the socket is non-blocking, the pages are there, and no slow write has the file's lock.
     fn sendfile_now(&self, file: &File, position: u64, len: usize) -> io::Result<usize> {
         let mut offset = position as libc::off_t;
         // SAFETY: both descriptors are open as long as `self` and `file` live; `offset` is ours.

@@ -2,6 +2,7 @@
 
 pub(crate) mod activity;
 mod config;
+mod disk;
 pub(crate) mod packing;
 pub mod parallel;
 pub(crate) mod pool;
@@ -19,8 +20,9 @@ use corelog_base::Instant;
 use std::time::Duration;
 
 pub use config::RingConfig;
+pub use disk::Disk;
 pub(crate) use pool::THREADS_MAX as POOL_THREADS_MAX;
-pub use pool::{Blocking, blocking, blocking_for_deletions, blocking_for_requests, blocking_in_background};
+pub use pool::{Blocking, blocking, blocking_for_requests, blocking_in_background};
 pub use task::{Task, let_others_run, spawn, spawn_background, yield_now};
 pub use threads::{Cores, block_on_test, block_on_test_with, run_cores, run_unpinned};
 #[cfg(any(test, feature = "test-support"))]
@@ -29,11 +31,6 @@ pub use threads::{on_each_backend, on_each_backend_with};
 /// Runs a file call of the epoll backend on the blocking pool.
 pub(crate) fn run_file_call(call: impl FnOnce() + Send + 'static) {
     pool::run_file_call(call);
-}
-
-/// Like [`blocking`], on the threads for cold reads.
-pub(crate) fn blocking_for_reads<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    pool::blocking_for_reads(job)
 }
 
 /// Completes after `d`.

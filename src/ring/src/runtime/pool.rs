@@ -11,6 +11,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -35,7 +36,7 @@ struct State {
     idle: usize,
 }
 
-struct Pool {
+pub(super) struct Pool {
     state: Mutex<State>,
     work: Condvar,
     /// Its threads run only when the cores have nothing better to do.
@@ -44,17 +45,23 @@ struct Pool {
 }
 
 /// The pools of one group of shards. Each kind of job has its own, so that it never queues behind another kind.
-struct Group {
-    general: Pool,
+pub(super) struct Group {
+    pub general: Pool,
+    pub appends: Pool,
     background: Pool,
     /// For work whose cost a client chooses.
     requests: Pool,
     /// For consumers that wait for a disk.
-    reads: Pool,
+    pub reads: Pool,
     /// For the file calls of the epoll backend.
     files: Pool,
-    deletions: Pool,
+    pub deletions: Pool,
+    /// The syncs and reads that are in the shards' rings.
+    pub ring_calls: AtomicUsize,
 }
+
+/// The pools of all groups: of one [`super::Disk`], or of the process.
+pub(super) struct Groups([OnceLock<Box<Group>>; GROUPS_MAX]);
 
 thread_local! {
     /// The index of this thread's group, and the number of groups. Threads that are not shards use the first group.
@@ -71,17 +78,29 @@ pub(super) fn join_group(index: usize, shards: usize) {
 }
 
 impl Group {
-    fn current() -> &'static Self {
-        static GROUPS: [OnceLock<Box<Group>>; GROUPS_MAX] = [const { OnceLock::new() }; GROUPS_MAX];
+    pub fn current() -> &'static Self {
+        static GROUPS: Groups = Groups::new();
+        GROUPS.current()
+    }
+}
+
+impl Groups {
+    pub const fn new() -> Self {
+        Self([const { OnceLock::new() }; GROUPS_MAX])
+    }
+
+    pub fn current(&self) -> &Group {
         let (index, groups) = GROUP.get();
-        GROUPS[index].get_or_init(|| {
-            Box::new(Self {
+        self.0[index].get_or_init(|| {
+            Box::new(Group {
                 general: Pool::new(THREADS_MAX),
+                appends: Pool::new(THREADS_MAX),
                 background: Pool { gives_way: true, ..Pool::new(THREADS_MAX) },
                 requests: Pool::new(request_threads(limits::part_of_memory(groups))),
                 reads: Pool::new(THREADS_MAX),
                 files: Pool::new(THREADS_MAX),
                 deletions: Pool { gives_way: true, ..Pool::new(1) },
+                ring_calls: AtomicUsize::new(0),
             })
         })
     }
@@ -202,17 +221,6 @@ pub fn blocking_for_requests<T: Send + 'static>(job: impl FnOnce() -> T + Send +
     run_on(&Group::current().requests, job)
 }
 
-/// Runs `job`, which removes files that nobody uses any more, after all earlier such jobs. Freeing pages and blocks is slow,
-/// and a topic's files are due together: at once they would take every CPU, the disk, and the threads that logs wait for.
-pub fn blocking_for_deletions<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_on(&Group::current().deletions, job)
-}
-
-/// Runs `job`, which reads records into the page cache.
-pub(super) fn blocking_for_reads<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_on(&Group::current().reads, job)
-}
-
 /// The threads that can run an [isolated](crate::isolation) job.
 #[derive(Clone, Copy, Debug)]
 pub enum Threads {
@@ -262,7 +270,7 @@ pub(crate) fn park_if_isolated(log: impl FnOnce()) {
     }
 }
 
-fn run_on<T: Send + 'static>(pool: &'static Pool, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+pub(super) fn run_on<T: Send + 'static>(pool: &'static Pool, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
     run_into(pool, Arc::new(Mutex::new(Outcome::Running(None))), job)
 }
 
@@ -338,10 +346,12 @@ mod tests {
     fn deletions_run_in_turn_and_hold_up_no_other_jobs() {
         runtime::on_each_backend(async || {
             let (open, gate) = std::sync::mpsc::channel();
-            let first = blocking_for_deletions(move || gate.recv().unwrap());
+            let first = runtime::Disk::default().run_deletion(move || gate.recv().unwrap());
             let done = Arc::new(Mutex::new(Vec::new()));
             let lists = vec![done.clone(); THREADS_MAX].into_iter().enumerate();
-            let rest = lists.map(|(n, done)| blocking_for_deletions(move || done.lock().unwrap().push(n))).collect();
+            let rest = lists
+                .map(|(n, done)| runtime::Disk::default().run_deletion(move || done.lock().unwrap().push(n)))
+                .collect();
             blocking(|| ()).await;
             assert!(done.lock().unwrap().is_empty(), "they wait for the first");
             open.send(()).unwrap();

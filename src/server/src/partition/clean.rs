@@ -5,7 +5,8 @@ use corelog_base::Offset;
 use corelog_log::cleaner::range::LogState;
 use corelog_log::cleaner::{LastRecord, last_records};
 use corelog_log::removal::replace::Replacement;
-use corelog_ring::{retry, runtime};
+use corelog_ring::retry;
+use corelog_ring::runtime::Disk;
 use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
@@ -25,6 +26,11 @@ impl Partition {
         }
     }
 
+    /// The threads for blocking calls on the log's files.
+    pub fn disk(&self) -> Disk {
+        Disk::of(self.state.borrow().log.dir())
+    }
+
     /// What has to stay so that no producer is forgotten.
     pub fn last_records(&self) -> HashMap<i64, LastRecord> {
         last_records(self.state.borrow().log.producers())
@@ -38,10 +44,10 @@ impl Partition {
     /// was begun.
     pub async fn replace_segments(self: &Rc<Self>, replacement: Replacement) -> io::Result<Option<Vec<PathBuf>>> {
         if !self.with_log(|log| log.begin_replace(&replacement)) {
-            runtime::blocking(move || replacement.discard()).await?;
+            self.disk().run(move || replacement.discard()).await?;
             return Ok(None);
         }
-        let (replacement, swapped) = retry::through_shortage(replacement, Replacement::swap).await;
+        let (replacement, swapped) = retry::through_shortage(self.disk(), replacement, Replacement::swap).await;
         let result = match swapped {
             Ok(removable) => {
                 self.with_log(|log| log.complete_replace(replacement));

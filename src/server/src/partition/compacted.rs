@@ -7,7 +7,6 @@ use corelog_base::Now;
 use corelog_cluster::replication::assumed_compaction;
 use corelog_log::gaps::{Fetch, GapHistory};
 use corelog_record::{BatchHeader, BatchView};
-use corelog_ring::runtime;
 use std::io;
 
 impl Partition {
@@ -22,7 +21,7 @@ impl Partition {
         change(&mut gaps);
         let (result, gaps) =
             match self.with_log(|log| (*log.gaps() != gaps && !log.is_offline()).then(|| log.shared_dir())) {
-                Some(dir) => runtime::blocking(move || (gaps.write(&dir), gaps)).await,
+                Some(dir) => self.disk().run(move || (gaps.write(&dir), gaps)).await,
                 None => (Ok(()), gaps),
             };
         self.with_log(|log| log.end_gaps_update(result.is_ok().then_some(gaps)));

@@ -161,7 +161,7 @@ impl Partition {
                 None => runtime::sleep(IDLE_POLL).await,
             }
         };
-        let (result, job) = runtime::blocking(move || (job.run(), job)).await;
+        let (result, job) = self.disk().run(move || (job.run(), job)).await;
         let mut state = self.state.borrow_mut();
         state.log.complete_truncation(job, &result);
         state.high_watermark = state.high_watermark.clamp(state.log.local_start_offset(), state.log.written_offset());

@@ -9,7 +9,6 @@ use corelog_log::{Log, Read, ReadError, ReadPlan};
 use corelog_record::legacy::{LegacyEntry, is_legacy};
 use corelog_record::{BatchError, BatchView, HEADER_LEN};
 use corelog_ring::errno;
-use corelog_ring::runtime;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -253,7 +252,7 @@ impl Partition {
             let segment = self.with_log(|log| log.repair_segment(offset));
             let from = std::mem::replace(&mut offset, segment.end());
             let (found, is_damaged) =
-                runtime::blocking(move || segment.read_intact(from, VERIFY_BYTES as usize)).await?;
+                self.disk().run_read(move || segment.read_intact(from, VERIFY_BYTES as usize)).await?;
             // Recovery leaves holes at the ends of segments.
             is_doubtful |= is_damaged || (found.is_empty() && self.with_log(|log| log.is_damaged()));
             records = found.into();

@@ -15,6 +15,7 @@ use corelog_log::removal::deleted::remove_dir_after;
 use corelog_metadata::{CleanSince, MetadataDelta, MetadataImage};
 use corelog_ring::retry::SHORTAGE_PAUSE;
 use corelog_ring::{errno, runtime};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -48,6 +49,7 @@ pub(super) async fn remove(
     if removed.is_empty() {
         return;
     }
+    let mut dirs = BTreeSet::new();
     for (id, name, (partition, lease)) in removed {
         lease.granted().await;
         let clean_since = shard.with_image(|image| image.partition(&id).map(|it| it.clean_since));
@@ -61,9 +63,10 @@ pub(super) async fn remove(
         }
         // A job may have added one while it ended.
         shard.shared.log_warnings.forget(&id);
+        dirs.extend(shard.shared.log_dirs.number_of_partition(&name));
         delete(shard, id, name, removal).await;
     }
-    write_checkpoints(shard).await;
+    write_checkpoints(shard, dirs).await;
 }
 
 /// A task that holds the partition is waited for a few seconds. A disk operation is always waited for: if it ran later,
@@ -123,7 +126,7 @@ async fn delete(shard: &Shard, id: TopicIdPartition, name: TopicPartition, remov
     let delay = shard.topic_config(&shard.image(), &name.topic).file_delete_delay_ms;
     let renamed = loop {
         let (dirs, name) = (shard.shared.log_dirs.clone(), name.clone());
-        match runtime::blocking(move || removal.run(&dirs, id, &name)).await {
+        match dirs.disk_of(&name).run(move || removal.run(&dirs, id, &name)).await {
             Err(e) if errno::is_out_of_descriptors(&e) && !shard.is_stopping() => runtime::sleep(SHORTAGE_PAUSE).await,
             renamed => break renamed,
         }

@@ -61,7 +61,7 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
 /// Bytes in all and usable ones. A directory that has gone away, or is unreadable, is an error.
 async fn space_of(path: &Path) -> io::Result<(i64, i64)> {
     let path: PathBuf = path.to_owned();
-    let (free, total) = runtime::blocking(move || fs::free_and_total_bytes(&path)).await?;
+    let (free, total) = runtime::Disk::of(&path).run_read(move || fs::free_and_total_bytes(&path)).await?;
     Ok((i64::try_from(total).unwrap_or(i64::MAX), i64::try_from(free).unwrap_or(i64::MAX)))
 }
 

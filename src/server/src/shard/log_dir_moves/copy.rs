@@ -9,6 +9,7 @@ use crate::shard::maintenance::housekeeping::{set_checkpoint, write_checkpoints}
 use corelog_base::{TopicIdPartition, TopicPartition};
 use corelog_log::directories::log_copy::{CHUNK_BYTES, CopyError, LogCopy, LogFiles, retire};
 use corelog_log::removal::deleted::remove_dir_after;
+use corelog_ring::runtime::Disk;
 use corelog_ring::{retry, runtime};
 use futures_lite::future::or;
 use std::rc::{Rc, Weak};
@@ -61,7 +62,9 @@ impl Copier {
 
     pub async fn run<R: Send + 'static>(&self, job: impl FnOnce(&mut LogCopy) -> R + Send + 'static) -> R {
         let copy = self.copy.clone();
-        runtime::blocking(move || job(&mut locked(&copy))).await
+        Disk::of(self.shard.shared.log_dirs.dirs()[self.progress.target].path())
+            .run(move || job(&mut locked(&copy)))
+            .await
     }
 
     /// Ends early with the move.
@@ -102,10 +105,11 @@ impl Copier {
                 self.release_writes();
                 std::future::pending().await
             };
+            let source = self.shard.shared.log_dirs.number_of_partition(&self.name);
             let swapped = or(self.complete_and_swap(), release_in_time).await;
             self.release_writes();
             if swapped? {
-                write_checkpoints(&self.shard).await;
+                write_checkpoints(&self.shard, source.into_iter().chain([self.progress.target])).await;
                 return Ok(());
             }
             hold_max = HOLD_MAX.min(hold_max * 2);
@@ -167,7 +171,7 @@ impl Copier {
             // A later log of this name must not get these offsets.
             self.release_writes();
             self.shard.shared.log_dirs.dirs()[target].forget(&self.name);
-            write_checkpoints(&self.shard).await;
+            write_checkpoints(&self.shard, [target]).await;
         }
         swapped
     }
@@ -188,7 +192,8 @@ impl Copier {
             return Err(Ended::Copy(error.into()));
         }
         let old = (locked(&self.copy).retired_path(&files), files);
-        let ((path, _), retired) = retry::through_shortage(old, |(path, files)| retire(files, path)).await;
+        let ((path, _), retired) =
+            retry::through_shortage(partition.disk(), old, |(path, files)| retire(files, path)).await;
         shard.shared.log_dirs.of_partition(&self.name).inspect(|source| source.forget(&self.name));
         shard.shared.log_dirs.set_place(&self.name, at);
         partition.end_move(Some(target));

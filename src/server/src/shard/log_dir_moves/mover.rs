@@ -14,6 +14,7 @@ use corelog_base::local::Event;
 use corelog_base::{ErrorCode, Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::controller::assign_directory;
 use corelog_log::directories::log_copy::{CopyError, LogCopy};
+use corelog_ring::runtime::Disk;
 use corelog_ring::{errno, retry, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
@@ -160,7 +161,9 @@ fn set_aside_unfinished(shard: &Rc<Shard>, name: &TopicPartition, unfinished: Op
     let (copy, shard) = (LogCopy::new(name.clone(), &shard.shared.log_dirs.dirs()[at], Some(path)), shard.clone());
     runtime::spawn_background(async move {
         // After an error the next start finds it again.
-        drop(retry::through_shortage(copy, LogCopy::set_aside).await);
+        drop(
+            retry::through_shortage(Disk::of(shard.shared.log_dirs.dirs()[at].path()), copy, LogCopy::set_aside).await,
+        );
         stray_logs::list_again(&shard);
     })
     .detach();

@@ -20,6 +20,7 @@ use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, 
 use corelog_log::removal::deleted::remove_after;
 use corelog_log::removal::replace::Replacement;
 use corelog_ring::process::limits;
+use corelog_ring::runtime::Disk;
 use corelog_ring::{clock, errno, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
@@ -271,7 +272,7 @@ async fn cleanable_range(shared: &SharedServices, partition: &Partition) -> io::
     let now = clock::now().wall;
     let by_time = config.min_compaction_lag_ms > 0 || config.max_compaction_lag_ms < i64::MAX;
     let mut found = if by_time {
-        runtime::blocking(move || cleanable(&state, &config, &FileTimes(dir), now)).await?
+        partition.disk().run(move || cleanable(&state, &config, &FileTimes(dir), now)).await?
     } else {
         cleanable(&state, &config, &FileTimes(dir), now)?
     };
@@ -453,7 +454,7 @@ async fn checkpoint_cleaned(
     upto: Offset,
 ) -> Result<(), CleanError> {
     let (dirs, name, dir) = (shared.log_dirs.clone(), name.clone(), dir.clone());
-    let written = runtime::blocking(move || dirs.dir_of(&dir).map_or(Ok(()), |d| d.set_cleaned(&name, upto)));
+    let written = Disk::of(&dir).run(move || dirs.dir_of(&dir).map_or(Ok(()), |d| d.set_cleaned(&name, upto)));
     written.await.map_err(CleanError::Write)
 }
 

@@ -9,6 +9,7 @@ use crate::shard::{CONTROLLER, Shard, SharedServices, call_all, post_all};
 use corelog_base::TopicIdPartition;
 use corelog_log::directories::dir::LogDir;
 use corelog_log::directories::reserve;
+use corelog_ring::runtime::Disk;
 use corelog_ring::{errno, runtime};
 use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
@@ -109,7 +110,7 @@ fn recover_space(shard: &Rc<Shard>, dir: &Path) {
     let (shard, dir) = (shard.clone(), dir.to_path_buf());
     runtime::spawn_background(async move {
         let path = dir.clone();
-        let mut released = runtime::blocking(move || reserve::release(&path)).await;
+        let mut released = Disk::of(&path).run(move || reserve::release(&path)).await;
         while released.is_ok() && !shard.is_stopping() {
             post_all(&shard, |shard| {
                 shard.maintenance.journals.wake();
@@ -117,7 +118,7 @@ fn recover_space(shard: &Rc<Shard>, dir: &Path) {
             });
             runtime::sleep(LOOK_EVERY).await;
             let path = dir.clone();
-            match runtime::blocking(move || reserve::hold_proved(&path)).await {
+            match Disk::of(&path).run(move || reserve::hold_proved(&path)).await {
                 Ok(()) if shard.call(CONTROLLER, reopen_everywhere).await.unwrap_or(true) => {
                     return has_space(&shard.shared, &dir);
                 }

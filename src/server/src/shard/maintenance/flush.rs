@@ -14,6 +14,7 @@ use crate::shard::failure::{close_if_inconsistent, disk_failed};
 use corelog_base::local::Event;
 use corelog_base::{Instant, Offset, TopicIdPartition};
 use corelog_log::Access;
+use corelog_ring::runtime::Disk;
 use corelog_ring::{prefetch, runtime};
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -194,7 +195,7 @@ pub(super) async fn flush_for_compaction(shard: &Rc<Shard>, id: TopicIdPartition
             }
             drop(partition);
             let dirs = shard.shared.log_dirs.clone();
-            return runtime::blocking(move || dirs.dirs()[dir].write_checkpoints()).await.is_ok();
+            return Disk::of(dirs.dirs()[dir].path()).run(move || dirs.dirs()[dir].write_checkpoints()).await.is_ok();
         }
         flush(shard.clone(), partition).await;
         runtime::sleep(FLUSH_POLL).await;

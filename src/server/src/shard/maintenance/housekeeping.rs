@@ -5,8 +5,10 @@ use crate::partition::Partition;
 use crate::shard::failure::dir_failed;
 use crate::shard::{Shard, SharedServices};
 use corelog_log::removal::deleted::remove_after;
+use corelog_ring::runtime::Disk;
 use corelog_ring::{errno, runtime};
-use std::cell::{Cell, RefCell};
+use std::cell::{RefCell, RefMut};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,44 +16,81 @@ use std::time::Duration;
 /// Rolls within this time share one writing of the checkpoint files.
 const CHECKPOINT_AFTER: Duration = Duration::from_secs(1);
 
-/// Schedules one core's writes of the checkpoint files.
+/// Offset indexes of deleted segments, and their `file.delete.delay.ms`.
+type Deleted = Vec<(Vec<PathBuf>, Duration)>;
+
+/// Schedules one core's writes of the checkpoint files. Each log directory has at most one under way, and waits for no other.
 #[derive(Default)]
-pub struct Checkpoints {
-    is_scheduled: Cell<bool>,
-    /// Offset indexes of deleted segments, and their `file.delete.delay.ms`.
-    deleted: RefCell<Vec<(Vec<PathBuf>, Duration)>>,
+pub struct Checkpoints(RefCell<BTreeMap<usize, PendingWrite>>);
+
+#[derive(Default)]
+struct PendingWrite {
+    is_due: bool,
+    has_writer: bool,
+    deleted: Deleted,
 }
 
 impl Checkpoints {
     /// The log's recovery point or start offset moved: it stands in the checkpoint files soon, at the latest after
     /// `log.flush.offset.checkpoint.interval.ms` and `log.flush.start.offset.checkpoint.interval.ms`.
     pub fn schedule(&self, shard: &Rc<Shard>, partition: &Rc<Partition>) {
-        set_checkpoint(&shard.shared, partition);
-        if self.is_scheduled.replace(true) {
-            return;
-        }
-        let log = &shard.shared.config.log;
-        let interval = log.recovery_point_checkpoint_interval_ms.min(log.log_start_checkpoint_interval_ms);
-        let after = CHECKPOINT_AFTER.min(Duration::from_millis(interval.unsigned_abs()));
-        let shard = shard.clone();
-        runtime::spawn_background(async move {
-            runtime::sleep(after).await;
-            shard.maintenance.checkpoints.is_scheduled.set(false);
-            let deleted = shard.maintenance.checkpoints.deleted.take();
-            if write_checkpoints(&shard).await {
-                deleted.into_iter().for_each(|(paths, delay)| remove_after(paths, delay.saturating_sub(after)));
-            } else {
-                shard.maintenance.checkpoints.deleted.borrow_mut().extend(deleted);
-            }
-        })
-        .detach();
+        self.schedule_and_remove(shard, partition, Vec::new(), Duration::ZERO);
     }
 
-    /// Until a checkpoint has the new log start offset, only these files tell a start after a crash that their
-    /// segments were not lost.
-    pub(super) fn remove_afterwards(&self, paths: Vec<PathBuf>, delay: Duration) {
-        self.deleted.borrow_mut().push((paths, delay));
+    /// Also removes `paths` afterwards. Until a checkpoint has the new log start offset, only these files tell a start after a
+    /// crash that their segments were not lost.
+    pub(super) fn schedule_and_remove(
+        &self,
+        shard: &Rc<Shard>,
+        partition: &Partition,
+        paths: Vec<PathBuf>,
+        delay: Duration,
+    ) {
+        set_checkpoint(&shard.shared, partition);
+        let Some(dir) = shard.shared.log_dirs.number_of_partition(&partition.name) else { return };
+        if !paths.is_empty() {
+            self.pending(dir).deleted.push((paths, delay.saturating_sub(write_delay(shard))));
+        }
+        self.write_after(shard, dir, write_delay(shard));
     }
+
+    /// Writes the files that have changed, without waiting for them.
+    pub(in crate::shard) fn write_all_soon(&self, shard: &Rc<Shard>) {
+        let changed = shard.shared.log_dirs.dirs().iter().enumerate().filter(|(_, it)| it.has_checkpoint_changes());
+        changed.for_each(|(dir, _)| self.write_after(shard, dir, Duration::ZERO));
+    }
+
+    fn pending(&self, dir: usize) -> RefMut<'_, PendingWrite> {
+        RefMut::map(self.0.borrow_mut(), |dirs| dirs.entry(dir).or_default())
+    }
+
+    fn write_after(&self, shard: &Rc<Shard>, dir: usize, delay: Duration) {
+        self.pending(dir).is_due = true;
+        if !std::mem::replace(&mut self.pending(dir).has_writer, true) {
+            runtime::spawn_background(write_while_due(shard.clone(), dir, delay)).detach();
+        }
+    }
+}
+
+fn write_delay(shard: &Shard) -> Duration {
+    let log = &shard.shared.config.log;
+    let interval = log.recovery_point_checkpoint_interval_ms.min(log.log_start_checkpoint_interval_ms);
+    CHECKPOINT_AFTER.min(Duration::from_millis(interval.unsigned_abs()))
+}
+
+async fn write_while_due(shard: Rc<Shard>, dir: usize, mut delay: Duration) {
+    let pending = || shard.maintenance.checkpoints.pending(dir);
+    while pending().is_due {
+        runtime::sleep(std::mem::replace(&mut delay, write_delay(&shard))).await;
+        pending().is_due = false;
+        let deleted = std::mem::take(&mut pending().deleted);
+        if write_checkpoints(&shard, [dir]).await {
+            deleted.into_iter().for_each(|(paths, delay)| remove_after(paths, delay));
+        } else {
+            pending().deleted.extend(deleted);
+        }
+    }
+    pending().has_writer = false;
 }
 
 /// Notes the partition's offsets for the next writing of the checkpoint files.
@@ -65,14 +104,16 @@ pub(in crate::shard) fn set_checkpoint(shared: &SharedServices, partition: &Part
     });
 }
 
-/// Writes the checkpoint files of all log dirs, as far as they changed. False if a write failed.
-pub(in crate::shard) async fn write_checkpoints(shard: &Shard) -> bool {
-    let dirs = shard.shared.log_dirs.clone();
-    let write = runtime::blocking(move || {
-        let written = dirs.dirs().iter().map(|dir| (dir.path().to_path_buf(), dir.write_checkpoints()));
-        written.filter_map(|(path, written)| written.err().map(|e| (path, e))).collect::<Vec<_>>()
-    });
-    let failures = write.await;
+/// Writes the checkpoint files of the log dirs with these numbers, as far as they changed. False if a write failed.
+pub(in crate::shard) async fn write_checkpoints(shard: &Shard, numbers: impl IntoIterator<Item = usize>) -> bool {
+    let start = |number: usize| {
+        let (dirs, path) = (shard.shared.log_dirs.clone(), shard.shared.log_dirs.dirs()[number].path());
+        (path, Disk::of(path).run(move || dirs.dirs()[number].write_checkpoints()))
+    };
+    let mut failures = Vec::new();
+    for (path, write) in Vec::from_iter(BTreeSet::from_iter(numbers).into_iter().map(start)) {
+        failures.extend(write.await.err().map(|error| (path, error)));
+    }
     for (dir, e) in &failures {
         if errno::is_lack_of_resources(e) {
             // Until there is space the next start only reads more than it had to.

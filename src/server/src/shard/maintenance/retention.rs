@@ -18,6 +18,8 @@ use corelog_log::removal::deleted::{remove_after, take_deletion_evidence};
 use corelog_log::removal::retention::Age;
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -28,22 +30,57 @@ const BACKOFF_MS_MIN: i64 = 100;
 const LOGS_PER_TURN: usize = 64;
 const MS_PER_DAY: i64 = 86_400_000;
 
+/// The log directories that have a pass under way, with the logs for their next one. Each has its own, so that a hung disk does
+/// not let the others fill up.
+#[derive(Default)]
+struct Passes(Rc<RefCell<BTreeMap<Option<usize>, BTreeSet<TopicIdPartition>>>>);
+
+impl Passes {
+    fn start(&self, shard: &Rc<Shard>, ids: Vec<TopicIdPartition>) {
+        for id in ids {
+            let dir = dir_number(shard, &id);
+            let is_running = self.0.borrow().contains_key(&dir);
+            self.0.borrow_mut().entry(dir).or_default().insert(id);
+            if !is_running {
+                runtime::spawn_background(Self(self.0.clone()).run(shard.clone(), dir)).detach();
+            }
+        }
+    }
+
+    async fn run(self, shard: Rc<Shard>, dir: Option<usize>) {
+        let take = || self.0.borrow_mut().get_mut(&dir).map(std::mem::take).filter(|ids| !ids.is_empty());
+        while let Some(ids) = take() {
+            delete_old_of(&shard, Vec::from_iter(ids)).await;
+        }
+        self.0.borrow_mut().remove(&dir);
+    }
+}
+
+fn dir_number(shard: &Shard, id: &TopicIdPartition) -> Option<usize> {
+    match shard.shared.log_dirs.dirs() {
+        [_] => Some(0),
+        _ => shard.shared.log_dirs.number_of_partition(&shard.partition(id)?.name),
+    }
+}
+
 /// Deletes old segments of this core's logs, again and again, until the broker stops. For a background task.
 pub async fn enforce_retention(shard: Rc<Shard>) {
     let config = shard.shared.config.log.clone();
     let millis = |ms: i64| Duration::from_millis(ms.unsigned_abs());
     runtime::sleep(millis(config.initial_task_delay_ms)).await;
+    let passes = Passes::default();
     while !shard.is_stopping() {
-        delete_all_old(shard.clone()).await;
+        let ids = shard.replicas.open().keys().copied().collect();
+        passes.start(&shard, ids);
         shorten_metadata_log(&shard).await;
         let next = shard.now().mono.plus_ms(config.retention_check_interval_ms);
-        shorten_compacted_until(&shard, next).await;
+        shorten_compacted_until(&shard, &passes, next).await;
     }
 }
 
 /// Between two checks of all logs: those that are compacted and deleted from are looked at every
 /// `log.cleaner.backoff.ms`, as Kafka's cleaner does it.
-async fn shorten_compacted_until(shard: &Rc<Shard>, next: Instant) {
+async fn shorten_compacted_until(shard: &Rc<Shard>, passes: &Passes, next: Instant) {
     while !shard.is_stopping() && shard.now().mono < next {
         // The pause comes first, so that a burst of metadata changes costs one pass over the partitions.
         let backoff = shard.live().cleaner.backoff_ms.max(BACKOFF_MS_MIN);
@@ -53,7 +90,7 @@ async fn shorten_compacted_until(shard: &Rc<Shard>, next: Instant) {
             // With newer metadata there may be one.
             or(runtime::sleep_until(next), shard.image_taken.listen()).await;
         } else {
-            delete_old_of(shard, ids).await;
+            passes.start(shard, ids);
         }
     }
 }
@@ -81,7 +118,7 @@ pub(super) async fn delete_old_of(shard: &Rc<Shard>, ids: Vec<TopicIdPartition>)
     }
     if !postponed.is_empty() {
         // On a full disk this fails, and only the deletions make room.
-        write_checkpoints(shard).await;
+        write_checkpoints(shard, postponed.iter().filter_map(|(id, _)| dir_number(shard, id))).await;
     }
     for (id, checkpointed_start) in postponed {
         if let Some(partition) = shard.partition(&id).filter(|_| !shard.is_stopping()) {
@@ -133,7 +170,7 @@ async fn look_at_ages(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Resul
     let version =
         || (partition.with_log(|log| (!log.is_replacing()).then(|| log.generation())), partition.first_segment());
     let Some(look) = partition.with_log(|log| log.look_at_ages(shard.now())) else { return Ok(()) };
-    let (before, ages) = (version(), runtime::blocking(move || look.run()).await?);
+    let (before, ages) = (version(), partition.disk().run(move || look.run()).await?);
     if before.0.is_none() || version() != before {
         return Ok(());
     }
@@ -174,10 +211,9 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpoint
         removed.count()
     );
     let (delay_ms, is_full) = partition.with_log(|log| (log.config().file_delete_delay_ms, log.health().is_full()));
-    let mut renamed = runtime::blocking(move || removed.mark_deleted()).await?;
-    shard.maintenance.checkpoints.schedule(shard, partition);
+    let mut renamed = partition.disk().run(move || removed.mark_deleted()).await?;
     let delay = if is_full { Duration::ZERO } else { Duration::from_millis(delay_ms.unsigned_abs()) };
-    shard.maintenance.checkpoints.remove_afterwards(take_deletion_evidence(&mut renamed), delay);
+    shard.maintenance.checkpoints.schedule_and_remove(shard, partition, take_deletion_evidence(&mut renamed), delay);
     remove_after(renamed, delay);
     Ok(())
 }
@@ -197,7 +233,7 @@ async fn checkpoint_next_start(shard: &Shard, partition: &Partition, now: Now) -
     dir.set_checkpoint(CheckpointEntry { log_start, recovery_point: known.recovery_point.max(log_start), ..known });
     let (dirs, name) = (shard.shared.log_dirs.clone(), partition.name.clone());
     // On a full disk this fails, and only the deletion makes room.
-    drop(runtime::blocking(move || dirs.of_partition(&name).map(LogDir::write_checkpoints)).await);
+    drop(partition.disk().run(move || dirs.of_partition(&name).map(LogDir::write_checkpoints)).await);
     log_start
 }
 

@@ -3,13 +3,14 @@
 use super::flush::flush;
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::local::Event;
-use corelog_base::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition, Uuid};
+use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
 use corelog_log::directories::dirs::LogDirs;
 use corelog_log::removal::Cause;
 use corelog_log::removal::comparison::{Compared, ComparedLog, Comparison};
 use corelog_log::removal::stray::StrayLog;
 use corelog_log::removal::stray_evidence::{HealthyReplica, StrayEvidence};
 use corelog_metadata::{MetadataDelta, MetadataImage};
+use corelog_ring::runtime::Disk;
 use corelog_ring::{errno, fs, runtime};
 use futures_lite::future::or;
 use std::cell::Cell;
@@ -56,8 +57,6 @@ struct State {
     entries: BTreeMap<PathBuf, Entry>,
     dirs_over_limit: BTreeSet<PathBuf>,
     deleted_topics: VecDeque<Option<Uuid>>,
-    /// The old logs that an operator has ordered to be replaced, with the leader epoch of that time.
-    replaced: BTreeMap<PathBuf, LeaderEpoch>,
 }
 
 /// Shared by all cores.
@@ -79,11 +78,6 @@ pub struct StraySummary {
 impl StrayLogs {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// An operator's rebuild has set `old_log` aside.
-    pub(in crate::shard) fn note_ordered_rebuild(&self, old_log: PathBuf, epoch: LeaderEpoch) {
-        self.state().replaced.insert(old_log, epoch);
     }
 
     pub fn summary(&self, sample_max: usize) -> StraySummary {
@@ -144,7 +138,7 @@ impl StrayLogs {
         let bytes: u64 = logs.iter().map(|log| log.bytes).sum();
         let is_over_limit = bytes > fs::free_and_total_bytes(dir)?.1 / DISK_PART_MAX;
         let mut state = self.state();
-        gone.iter().for_each(|log| _ = (state.entries.remove(&log.path), state.replaced.remove(&log.path)));
+        gone.iter().for_each(|log| _ = state.entries.remove(&log.path));
         for log in logs {
             let is_topic_deleted = with_new && state.deleted_topics.contains(&log.topic_id);
             let entry = state.entries.entry(log.path.clone()).or_insert(Entry::new(log.clone()));
@@ -200,7 +194,7 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
             let Some(reason) = evidence(&shard, &entry).await.and_then(|it| it.reason(entry.log.cause)) else {
                 continue;
             };
-            if let Err(error) = runtime::blocking_for_deletions(move || entry.log.delete(reason)).await {
+            if let Err(error) = Disk::of(&entry.log.files).run_deletion(move || entry.log.delete(reason)).await {
                 tracing::warn!(%error, "cannot delete a stray log that is no longer needed");
             }
             list_again(&shard);
@@ -221,7 +215,6 @@ struct HealthyLog {
     files: ComparedLog,
     generation: u64,
     replica: HealthyReplica,
-    high_watermark: Offset,
 }
 
 async fn healthy_log(shard: &Rc<Shard>, id: TopicIdPartition, flushed_to: Offset) -> Option<HealthyLog> {
@@ -246,7 +239,6 @@ async fn healthy_log(shard: &Rc<Shard>, id: TopicIdPartition, flushed_to: Offset
                 log_start: log.start_offset(),
                 safe_end: log.durable_offset().min(high_watermark),
             },
-            high_watermark,
         });
         (is_in_sync && owner.shared.replica_faults.get(&id).is_none()).then_some(log)
     });
@@ -266,13 +258,9 @@ async fn evidence(
     }
     let (id, strays) = (TopicIdPartition { topic_id, partition: stray.partition.partition }, &shard.shared.stray_logs);
     let mut log = healthy_log(shard, id, Offset::ZERO).await?;
-    let clean_since = shard.image().partition(&id)?.clean_since;
-    let is_replaced = strays.state().replaced.get(&stray.path).is_some_and(|epoch| clean_since.covers(*epoch));
     // Newer values may have superseded the missing records by the next compaction.
     let known = compared.filter(|(_, generation)| log.files.compacted.is_none() || *generation == log.generation);
-    if is_replaced {
-        evidence.ordered_rebuild_end = Some(log.high_watermark);
-    } else if let Some((compared, _)) = known {
+    if let Some((compared, _)) = known {
         evidence.compared = Some(compared);
     } else {
         if stray.cause == Cause::Truncation {
@@ -282,8 +270,7 @@ async fn evidence(
         let result = compare(shard, stray.files.clone(), log.files.clone()).await;
         evidence.compared = result.map_or_else(|error| errno::is_of_disk(&error).then_some(Compared::UNREADABLE), Some);
     }
-    let now =
-        healthy_log(shard, id, evidence.ordered_rebuild_end.or(evidence.compared.map(|it| it.shared_end()))?).await?;
+    let now = healthy_log(shard, id, evidence.compared?.shared_end()).await?;
     evidence.replica =
         Some(Some(now.replica).filter(|_| (now.generation, &now.files.dir) == (log.generation, &log.files.dir))?);
     let missing = evidence.compared.filter(Compared::has_missing_records);

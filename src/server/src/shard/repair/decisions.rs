@@ -34,6 +34,10 @@ impl Obstacle {
     /// The cause of the warning `repair`.
     pub fn advice(self) -> Option<&'static str> {
         match self {
+            Self::AbsentReplica => Some(
+                "only a replica that does not answer may have the missing records. Followers cannot pass them, so writes with \
+                 acks=all may fail. Start that broker, or give the records up with `corelog replica --accept`",
+            ),
             Self::UnsafeSource => Some(
                 "the other replica's batches could bring back deleted or aborted records, so the repair waits until it \
                  reports them compacted, which a Java broker never does. `corelog replica --rebuild` copies the leader's log",

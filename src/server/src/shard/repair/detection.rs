@@ -13,6 +13,8 @@ use corelog_log::directories::dir::{DirState, state_of};
 use corelog_log::recovery::loss::Loss;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
 use corelog_record::BatchHeader;
+use corelog_record::legacy::is_legacy;
+use corelog_ring::runtime::Disk;
 use corelog_ring::{errno, retry, runtime};
 use std::io;
 use std::ops::Range;
@@ -87,7 +89,10 @@ pub(in crate::shard) fn close_broken(shard: &Rc<Shard>, partition: &Rc<Partition
         removal::until_unused(partition).await;
         drop(lease);
         let path = dir.clone();
-        if !matches!(retry::through_shortage(path, |path| state_of(path)).await.1, Ok(DirState::Formatted)) {
+        if !matches!(
+            retry::through_shortage(Disk::of(&dir), path, |path| state_of(path)).await.1,
+            Ok(DirState::Formatted)
+        ) {
             dir_failed(&shard, &dir, &name.to_string(), &error);
         }
     })
@@ -125,6 +130,7 @@ async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end 
     let name = &partition.name;
     let (gap_end, cause) = match partition.verify(offset).await {
         Verdict::Unknown => return,
+        Verdict::Intact(_) if end == offset.plus(1) => return check_leader_epoch(shard, &partition, offset).await,
         Verdict::Intact(next) => return partition.suspect(next..end),
         Verdict::Compacted => return partition.set_gaps(Gaps::Accepted),
         Verdict::Gap(next) => (Some(next), format!("the records from offset {offset} to {next} are missing")),
@@ -157,4 +163,20 @@ async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end 
 async fn end_of_damage(partition: &Partition, offset: Offset) -> Option<Offset> {
     let (records, _) = partition.read_intact(offset).await.ok()?;
     BatchHeader::of(&records).map(BatchHeader::base_offset).filter(|next| *next > offset)
+}
+
+/// No checksum covers a batch's leader epoch, and followers stop before one that is later than their leader's.
+async fn check_leader_epoch(shard: &Shard, partition: &Partition, offset: Offset) {
+    let Some(current) = partition.leads().filter(|_| shard.is_member()) else { return };
+    let Ok((records, _)) = partition.read_intact(offset).await else { return };
+    let epoch = BatchHeader::of(&records).filter(|_| !is_legacy(&records)).map(BatchHeader::leader_epoch);
+    let Some(epoch) = epoch.filter(|epoch| *epoch > current && partition.leads() == Some(current)) else { return };
+    let name = &partition.name;
+    let cause = format!(
+        "followers cannot copy the batch at offset {offset}: its leader epoch {epoch} is later than the partition's. Let another \
+         replica lead, and rebuild this one"
+    );
+    if shard.shared.log_warnings.set(WarningKind::Repair, partition.id, name, &cause) {
+        tracing::error!(topic = %name.topic, partition = %name, "{cause}");
+    }
 }

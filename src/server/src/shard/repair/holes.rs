@@ -20,6 +20,7 @@ use corelog_log::gaps::{Compaction, GapHistory};
 use corelog_log::recovery::loss::mark_damaged;
 use corelog_log::recovery::repair::{Hole, SegmentRepair};
 use corelog_log::removal::deleted::remove_after;
+use corelog_ring::runtime::Disk;
 use corelog_ring::{errno, fs, runtime};
 use futures_lite::future::or;
 use std::cell::Cell;
@@ -56,9 +57,6 @@ struct Repairer {
     compaction: Compaction,
     /// Of the log, when the repair began.
     initial_bytes: u64,
-    /// The oldest segments were missing.
-    lacks_start: bool,
-    fetched_bytes: Cell<u64>,
     /// The empty segment that stands for the rest of a long hole.
     added_segment: Cell<Option<Offset>>,
 }
@@ -76,8 +74,6 @@ pub(super) fn start(shard: &Rc<Shard>, partition: &Rc<Partition>) {
             lease,
             compaction,
             initial_bytes: partition.with_log(|log| log.size_bytes()),
-            lacks_start: partition.with_log(|log| log.segment_sizes().next().is_some_and(|(_, size)| size == 0)),
-            fetched_bytes: Cell::new(0),
             added_segment: Cell::new(None),
         };
         runtime::spawn_background(async move { _ = repairer.run().await }).detach();
@@ -123,7 +119,7 @@ impl Repairer {
         }
         let dir = self.partition()?.with_log(|log| log.shared_dir());
         // Without the marker a reader finds the damage again after a restart.
-        drop(runtime::blocking(move || mark_damaged(&dir)).await);
+        drop(Disk::of(&dir).run(move || mark_damaged(&dir)).await);
         let were_holes_skipped = Cell::new(false);
         or(self.repair_all(), self.keep_deadlines(&were_holes_skipped)).await?;
         self.accept_as_it_is().await?;
@@ -277,7 +273,7 @@ impl Repairer {
         job: impl FnOnce(&mut SegmentRepair) -> io::Result<R> + Send + 'static,
     ) -> Result<R, Obstacle> {
         let (segment, start) = (segment.clone(), self.partition()?.local_start_offset());
-        let done = runtime::blocking(move || job(&mut locked(&segment))).await;
+        let done = self.shard.shared.log_dirs.disk_of(&self.name).run(move || job(&mut locked(&segment))).await;
         let is_retention = self.partition()?.local_start_offset() != start;
         done.map_err(|error| {
             tracing::warn!(topic = %self.name.topic, partition = %self.name, %error, "cannot repair a segment");
@@ -341,7 +337,11 @@ impl Repairer {
             if update.await.is_err() && !self.is_loss_accepted() {
                 return rewritten;
             }
-            report_difference(&self.shard, &partition);
+            if !self.is_loss_accepted() {
+                let cause = "the repair has given up records that another replica has, before its wait filled the disk";
+                report_loss(&self.shard, &partition, Some(locked(segment).end()), cause);
+                report_difference(&self.shard, &partition);
+            }
             return Ok(());
         }
         rewritten
@@ -352,8 +352,11 @@ impl Repairer {
         self.unless_ended(verify_before(&self.shard, self.id, end)).await?;
         let partition = self.partition()?;
         let Some(removed) = partition.with_log(|log| log.remove_uploaded_through(base)) else { return Ok(false) };
-        let renamed =
-            runtime::blocking(move || removed.mark_deleted()).await.map_err(|error| self.fail(&partition, &error))?;
+        let renamed = partition
+            .disk()
+            .run(move || removed.mark_deleted())
+            .await
+            .map_err(|error| self.fail(&partition, &error))?;
         remove_after(renamed, Duration::ZERO);
         Ok(true)
     }
@@ -369,7 +372,9 @@ impl Repairer {
         missing: impl FnOnce(&mut SegmentRepair) -> io::Result<u64> + Send + 'static,
     ) -> Result<(), Obstacle> {
         let missing @ 1.. = self.on(segment, missing).await? else { return Ok(()) };
-        let cause = format!("the repair of a segment needs {missing} more free bytes on its disk");
+        let cause = format!(
+            "the repair of a segment needs {missing} more free bytes on its disk; `corelog replica --accept` ends it"
+        );
         self.shard.shared.log_warnings.set(WarningKind::Repair, self.id, &self.name, cause);
         Err(Obstacle::NoRoom)
     }
@@ -377,6 +382,9 @@ impl Repairer {
     async fn rewrite(&self, segment: &Segment, may_be_compacted: bool) -> Result<(), Obstacle> {
         let (holes, mut fetched_bytes, mut lost) = (locked(segment).holes.clone(), 0, 0);
         self.check_room(segment, SegmentRepair::missing_room).await?;
+        let end = locked(segment).end();
+        let removed = self.partition()?.with_log(|log| log.removed_start_bytes(end));
+        self.check_room(segment, move |segment| segment.missing_room_for_start(removed)).await?;
         for hole in &holes {
             let (bytes, offsets) = self.fill(segment, hole, may_be_compacted).await?;
             (fetched_bytes, lost) = (fetched_bytes + bytes, lost + offsets);
@@ -385,7 +393,6 @@ impl Repairer {
         if fetched_bytes > 0 || locked(segment).has_bad_file {
             self.copy_until(segment, None).await?;
             self.replace(segment).await?;
-            self.fetched_bytes.update(|sum| sum + fetched_bytes as u64);
             self.shard.shared.replica_faults.repaired_bytes.fetch_add(fetched_bytes as u64, Relaxed);
             tracing::info!(topic = %name.topic, partition = %name, file = %file.display(), "repaired the segment with {fetched_bytes} bytes from other replicas");
         } else {

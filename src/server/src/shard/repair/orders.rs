@@ -34,9 +34,7 @@ pub enum OrderError {
     NoOtherLeader,
     #[error("the leader does not answer, or its log is damaged")]
     UnusableLeader,
-    #[error(
-        "the leader has the warning may_differ too, and may lack records that only this log has; accept its log first"
-    )]
+    #[error("the leader has the warning may_differ, so --discard could delete the only copy of records")]
     DifferingLeader,
     #[error("a rebuild needs metadata.version 3.7-IV2 or later")]
     OldMetadataVersion,
@@ -54,7 +52,6 @@ pub async fn perform_order(shard: &Rc<Shard>, name: TopicPartition, order: Repli
         let (image, node) = (owner.image(), owner.shared.identity.node_id);
         let registration =
             image.partition(&id).filter(|it| it.replicas.contains(&node)).ok_or(OrderError::NoReplica)?;
-        let may_differ = owner.partition(&id).is_some_and(|it| it.with_log(|log| log.gaps().may_differ));
         match order {
             ReplicaOrder::Accept => accept(&owner, id).await?,
             _ if [node, BrokerId::NONE].contains(&registration.leader) => return Err(OrderError::NoOtherLeader),
@@ -65,7 +62,9 @@ pub async fn perform_order(shard: &Rc<Shard>, name: TopicPartition, order: Repli
                 Answer::Records { is_healthy: false, compaction: Some(_), .. } => {
                     return Err(OrderError::UnusableLeader);
                 }
-                Answer::Records { compaction: Some(leader), .. } if leader.may_differ && may_differ => {
+                Answer::Records { compaction: Some(leader), .. }
+                    if leader.may_differ && order == ReplicaOrder::DiscardAndRebuild =>
+                {
                     return Err(OrderError::DifferingLeader);
                 }
                 Answer::Records { .. } | Answer::Refused => rebuild(&owner, id, &name, order).await?,

@@ -137,9 +137,6 @@ async fn may_rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition)
 async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition) -> bool {
     let (faults, (partition, lease)) = (&shard.shared.replica_faults, take_offline(shard, id));
     let order = faults.order(&id);
-    // The deleted keys of such a log would count as missing. Any other old log is compared with the new one.
-    let is_unwanted = order == Some(ReplicaOrder::Rebuild)
-        && partition.as_ref().is_some_and(|it| it.with_log(|log| log.gaps().may_differ && log.config().compact));
     lease.granted().await;
     if let Some(partition) = partition {
         faults.advance(&id, ReplicaFault::NeedsRebuild);
@@ -167,9 +164,6 @@ async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition)
                 "rebuilding the replica from its leader; the old log is kept as {} until the new one has all its records",
                 path.display()
             );
-            if let Some(registration) = shard.image().partition(&id).filter(|_| is_unwanted) {
-                shard.shared.stray_logs.note_ordered_rebuild(path, registration.leader_epoch);
-            }
             faults.note_rebuild(&id);
             true
         }

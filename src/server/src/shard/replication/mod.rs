@@ -22,7 +22,7 @@ pub use follower_pipeline::FollowerPipeline;
 pub use follower_reads::{FollowerRequest, PartitionUpdate};
 pub use follower_session::FollowerSession;
 
-use super::maintenance::housekeeping::{set_checkpoint, write_checkpoints};
+use super::maintenance::housekeeping::set_checkpoint;
 use super::{CONTROLLER, Shard};
 use crate::partition::{Partition, ScanTrigger, SuspectLogs};
 use alter_partition::send_isr_changes;
@@ -233,7 +233,7 @@ async fn checkpoint_high_watermarks(shard: Rc<Shard>) {
         }
         // The files are shared, so one core writes for all.
         if shard.index == CONTROLLER {
-            write_checkpoints(&shard).await;
+            shard.maintenance.checkpoints.write_all_soon(&shard);
         }
         runtime::sleep(interval).await;
     }

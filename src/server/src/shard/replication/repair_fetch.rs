@@ -190,9 +190,11 @@ pub(in crate::shard) async fn read_stray_logs(
         return Ok(Bytes::new());
     }
     let search = StraySearch { partition: name, topic_id: partition.id.topic_id, offsets, epochs, log_end };
-    runtime::blocking(move || {
-        let online = dirs.dirs().iter().filter(|dir| !dir.health().has_failed());
-        search.run(online.map(|dir| dir.path()), FETCH_BYTES as usize).map(Bytes::from)
-    })
-    .await
+    partition
+        .disk()
+        .run(move || {
+            let online = dirs.dirs().iter().filter(|dir| !dir.health().has_failed());
+            search.run(online.map(|dir| dir.path()), FETCH_BYTES as usize).map(Bytes::from)
+        })
+        .await
 }

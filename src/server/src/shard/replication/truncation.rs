@@ -92,7 +92,7 @@ async fn truncate(
     if let Some(dir) = shard.shared.log_dirs.of_partition(&partition.name) {
         dir.limit_cleaned(&partition.name, partition.with_log(|log| log.active_base()));
     }
-    write_checkpoints(shard).await;
+    write_checkpoints(shard, shard.shared.log_dirs.number_of_partition(&partition.name)).await;
     Ok(())
 }
 

@@ -64,9 +64,7 @@ impl Repairer {
             }
             if fill.may_add_records {
                 let growth = (bytes + len) as u64;
-                // An operator may have removed the oldest segments to make room.
-                let reserve = if self.lacks_start { self.fetched_bytes.get() + growth } else { 0 };
-                self.check_room(segment, move |segment| segment.missing_room_to_grow(growth, reserve)).await?;
+                self.check_room(segment, move |segment| segment.missing_room_to_grow(growth)).await?;
             }
             let keys = deleted_keys.clone().filter(|_| needs_filter && read_from == broker);
             let append = move |segment: &mut SegmentRepair| {
@@ -167,7 +165,8 @@ impl Repairer {
                 .log_dirs
                 .of_partition(&self.name)
                 .inspect(|dir| dir.limit_cleaned(&self.name, dirty_from));
-            write_checkpoints(&self.shard).await.then_some(()).ok_or(Obstacle::Temporary)?;
+            let dir = self.shard.shared.log_dirs.number_of_partition(&self.name);
+            write_checkpoints(&self.shard, dir).await.then_some(()).ok_or(Obstacle::Temporary)?;
         }
         Ok(())
     }

@@ -1,0 +1,127 @@
+//! Each log directory has its own threads, so that a slow or hung disk occupies none that another disk needs.
+//!
+//! Invariants:
+//! - A job queues only behind jobs of the same kind on the same disk.
+//! - One disk occupies few of the ring's workers with syncs and reads. The rest go to its own threads.
+
+use super::pool::{Blocking, Group, Groups, run_on};
+use crate::sim;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+/// Per disk and group of shards. The kernel gives a ring four workers per CPU.
+const RING_CALLS_MAX: usize = 3;
+
+/// The list only grows, so a look-up takes no lock.
+static FIRST: OnceLock<Box<Entry>> = OnceLock::new();
+
+struct Entry {
+    dir: PathBuf,
+    groups: Groups,
+    next: OnceLock<Box<Entry>>,
+}
+
+fn entries() -> impl Iterator<Item = &'static Entry> {
+    std::iter::successors(FIRST.get(), |entry| entry.next.get()).map(|entry| &**entry)
+}
+
+/// The threads for the files below one directory. The default has those of [`super::blocking`].
+#[derive(Clone, Copy, Default)]
+pub struct Disk(Option<&'static Groups>);
+
+/// Counts as one of a disk's calls in the ring.
+pub(crate) struct RingPermit(&'static AtomicUsize);
+
+impl Drop for RingPermit {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+impl Disk {
+    /// Gives `dir` threads of its own. None starts before it has work.
+    pub fn register(dir: &Path) {
+        static REGISTERING: Mutex<()> = Mutex::new(());
+        let _turn = REGISTERING.lock().unwrap_or_else(PoisonError::into_inner);
+        if !sim::is_active() && entries().all(|entry| entry.dir != dir) {
+            let end = entries().last().map_or(&FIRST, |last| &last.next);
+            end.get_or_init(|| Box::new(Entry { dir: dir.to_owned(), groups: Groups::new(), next: OnceLock::new() }));
+        }
+    }
+
+    /// The innermost registered directory that holds `path`. Makes no system call.
+    pub fn of(path: &Path) -> Self {
+        let holders = entries().filter(|entry| path.starts_with(&entry.dir));
+        Self(holders.max_by_key(|entry| entry.dir.as_os_str().len()).map(|entry| &entry.groups))
+    }
+
+    fn group(self) -> &'static Group {
+        self.0.map_or_else(Group::current, Groups::current)
+    }
+
+    /// For syncs, checkpoints and other maintenance.
+    pub fn run<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+        run_on(&self.group().general, job)
+    }
+
+    /// For work that a producer waits for.
+    pub fn run_append<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+        run_on(&self.group().appends, job)
+    }
+
+    /// For work that a consumer waits for.
+    pub fn run_read<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+        run_on(&self.group().reads, job)
+    }
+
+    /// For removing files that nobody uses any more. These jobs run in turn: freeing pages and blocks is slow, and a topic's files
+    /// are due together.
+    pub fn run_deletion<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+        run_on(&self.group().deletions, job)
+    }
+
+    /// `None` if the disk already has its share of the ring's workers.
+    pub(crate) fn ring_permit(self) -> Option<RingPermit> {
+        let calls = &self.group().ring_calls;
+        let (before, permit) = (calls.fetch_add(1, Relaxed), RingPermit(calls));
+        (before < RING_CALLS_MAX).then_some(permit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::pool::THREADS_MAX;
+    use crate::runtime::{block_on_test, blocking};
+    use std::sync::{Arc, RwLock};
+
+    #[test]
+    fn hung_syncs_hold_up_no_append_and_no_other_disk() {
+        ["/hung", "/hung2", "/hung/inner"].iter().for_each(|dir| Disk::register(dir.as_ref()));
+        let (hung, gate) = (Disk::of("/hung/t-0/0.log".as_ref()), Arc::new(RwLock::new(())));
+        let _closed = gate.write().unwrap();
+        for gate in vec![gate.clone(); THREADS_MAX] {
+            drop(hung.run(move || drop(gate.read())));
+        }
+        block_on_test(async {
+            hung.run_append(|| ()).await;
+            hung.run_read(|| ()).await;
+            Disk::of("/hung2/t-0".as_ref()).run(|| ()).await;
+            Disk::of("/hung/inner/0.log".as_ref()).run(|| ()).await;
+            blocking(|| ()).await;
+        });
+    }
+
+    #[test]
+    fn a_disk_has_a_bounded_number_of_calls_in_the_ring() {
+        let [busy, idle] = ["/busy", "/idle"].map(|dir| {
+            Disk::register(dir.as_ref());
+            Disk::of(dir.as_ref())
+        });
+        let mut permits = Vec::from_iter((0..10).filter_map(|_| busy.ring_permit()));
+        assert!(permits.len() == RING_CALLS_MAX && idle.ring_permit().is_some());
+        permits.pop();
+        assert!(busy.ring_permit().is_some());
+    }
+}
