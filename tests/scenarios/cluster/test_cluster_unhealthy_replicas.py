@@ -447,6 +447,14 @@ def test_oldest_segments_that_would_take_much_of_the_free_room_are_not_fetched_a
     wait_for(lambda: "more free bytes" in str(health(cluster[1])), lambda: f"the warning: {health(cluster[1])}", 60)
     assert metric(cluster[1], "corelog_replica_repaired_bytes_total") == 0
 
+    # Without a replica that has them, there is nothing to wait for.
+    cluster[2].stop()
+    for segment in sorted(cluster[2].partition_dir("t").glob("*.log"))[:-1]:
+        remove(segment)
+    cluster.start()
+    wait_for(lambda: not health(cluster[1])["replica_faults"], lambda: f"the repair ends: {health(cluster[1])}", 60)
+    assert ("t-0", "records_lost") in warnings(cluster[1])
+
 
 @pytest.mark.loop_mount
 def test_a_repair_gives_up_before_the_compaction_that_waits_for_it_fills_the_disk(disk, make_cluster):

@@ -95,6 +95,18 @@ impl Repairer {
         Ok((bytes, lost))
     }
 
+    /// Whether any replica has batches for `hole`.
+    pub(super) async fn has_source(
+        &self,
+        segment: &Segment,
+        hole: Option<&Hole>,
+        may_be_compacted: bool,
+    ) -> Result<bool, Obstacle> {
+        let Some(hole) = hole else { return Ok(false) };
+        let (source, _) = self.fetch(segment, hole, &hole.offsets, may_be_compacted).await?;
+        Ok(source.filling.is_some())
+    }
+
     /// One hole can stand for many lost segments.
     async fn end_segment_at(&self, segment: &Segment, end: Offset) -> Result<(), Obstacle> {
         let (partition, segment) = (self.partition()?, segment.clone());
