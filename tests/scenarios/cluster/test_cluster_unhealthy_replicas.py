@@ -222,7 +222,7 @@ def test_logs_that_were_damaged_while_their_leader_was_down_are_repaired(make_cl
         # A corelog controller takes such logs into its comparison at once.
         expected |= dict.fromkeys(["last-segment-0", "short-last-segment-0", "missing-id-0"], "incomplete")
     assert report["status"] == "degraded" and expected.items() <= faults.items()
-    wait_for(lambda: metric(cluster[1], "corelog_unhealthy_replicas", fault="awaiting_replica") == 2, "the damaged logs go online", 30)
+    wait_for(lambda: metric(cluster[1], "corelog_unhealthy_replicas", fault="awaiting_replica") >= 4, "the damaged logs go online", 30)
     cluster.wait_for_leader("middle-log-file", 1)
     cluster.start()
     for topic in DAMAGE:
@@ -301,6 +301,27 @@ def test_a_log_that_does_not_fit_twice_is_rebuilt_only_when_an_operator_discards
     replica(cluster[1], "--rebuild", "large-0", "--discard")
     wait_for_repair(cluster, "large")
     wait_for(lambda: health(cluster[1])["status"] == "ok", lambda: f"no fault is left: {health(cluster[1])}", 30)
+
+
+@pytest.mark.parametrize("damage", ["middle-segment", "short-segment"])
+def test_a_follower_finds_missing_records_that_nobody_reads(cluster, damage):
+    segments = with_segments(cluster, f"unread-{damage}", replicas=[2, 1])
+    cluster[1].stop()
+    DAMAGE[damage](segments)
+    cluster[1].start()
+    wait_for(lambda: metric(cluster[1], "corelog_replica_repaired_bytes_total") > 0, "the repair", 60)
+    wait_for_repair(cluster, f"unread-{damage}")
+
+
+def test_a_log_is_discarded_only_if_the_leader_has_its_records(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG]).start()
+    overwrite(with_segments(cluster, "last-copy", replicas=[1, 2])[1], 1000, b"damage")
+    with_segments(cluster, "intact", replicas=[1, 2])
+    refusal = replica(cluster[2], "--rebuild", "last-copy-0", "--discard", check=False).err
+    wait_for(lambda: "the leader lacks offset 2" in refusal + str(health(cluster[2])), lambda: f"a refusal: {refusal}", 30)
+    replica(cluster[2], "--rebuild", "intact-0", "--discard")
+    wait_for(lambda: metric(cluster[2], "corelog_replica_rebuilds_total") == 1, "one rebuild", 30)
+    assert len(cluster[2].batches("last-copy")) == len(RECORDS)
 
 
 @pytest.mark.parametrize("ending", ["return", "operator", "timeout"])

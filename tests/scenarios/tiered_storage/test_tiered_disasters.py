@@ -17,7 +17,7 @@ from harness.logs import read
 from harness.observe import ADMIN, metric
 from harness.paths import CORELOG, ROOT
 from harness.process import run
-from harness.tiered import EARLIEST, EARLIEST_LOCAL, LATEST, QUICK, Standalone, Topic, catalog, health, plugin_properties, value
+from harness.tiered import EARLIEST, EARLIEST_LOCAL, LATEST, QUICK, Standalone, Topic, catalog, health, plugin_properties, value, warnings
 
 pytestmark = pytest.mark.corelog
 PAGE = ROOT / "docs/operate/TIERED_DISASTERS.md"
@@ -260,6 +260,22 @@ def test_a_segment_that_cannot_be_read_back_stays_on_the_disk(make_node, root, s
     wait_for_error(node, "cannot read back")
     topic.wait_for_offset(EARLIEST_LOCAL, 10)
     topic.check_records()
+
+
+@pytest.mark.parametrize("position", [100, -1])
+def test_a_corrupt_batch_of_the_only_replica_is_set_aside_and_uploads_go_on(make_node, position):
+    node = started(make_node())
+    topic = Topic(node, "t", remote_storage_enable="false").write(30)
+    segment = node.broker.data / f"t-0/{10:020}.log"
+    damaged = bytearray(segment.read_bytes())
+    damaged[position] ^= 1
+    with open(segment, "r+b") as file:
+        file.write(damaged)
+    assert topic.configure(remote_storage_enable="true") == 0
+    topic.wait_until_remote().check_records(20)
+    assert ("t-0", "records_lost") in warnings(node.broker)
+    [kept] = [file.read_bytes() for file in node.broker.data.glob("t-0.*/**/*.log*") if file.stat().st_size]
+    assert kept in damaged
 
 
 def test_a_broker_with_another_prefix_or_another_key_uploads_nothing(make_node, root, tmp_path):

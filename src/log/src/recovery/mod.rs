@@ -9,6 +9,7 @@ pub(crate) mod rebuild;
 pub(crate) mod recent_batches;
 pub mod recover;
 pub mod repair;
+pub mod segment_ends;
 mod segments;
 pub mod stray_source;
 pub(crate) mod txn_rebuild;

@@ -219,7 +219,7 @@ impl UnrecoveredLog {
     fn sort_snapshots(&self, segments: &VecDeque<Segment>, end: Offset) -> io::Result<Vec<Offset>> {
         let newest = self.found.snapshots.iter().rev().find(|s| **s <= end).copied();
         let mut kept = Vec::new();
-        let mut is_base = ascending_lookup(segments.iter().map(|s| s.base));
+        let is_base = |offset| segments.binary_search_by_key(&offset, |segment| segment.base).is_ok();
         for offset in &self.found.snapshots {
             if *offset <= end && (is_base(*offset) || Some(*offset) == newest) {
                 kept.push(*offset);
@@ -241,15 +241,6 @@ impl Recovery {
     /// writes the rest of its indexes.
     pub(super) fn must_check(&self, next: Option<Offset>) -> bool {
         !self.clean && next.is_none_or(|next| next >= self.recovery_point)
-    }
-}
-
-/// Tests offsets for membership in `sorted`, in one pass. They must be asked in ascending order.
-fn ascending_lookup(sorted: impl Iterator<Item = Offset>) -> impl FnMut(Offset) -> bool {
-    let mut rest = sorted.peekable();
-    move |offset| {
-        while rest.next_if(|next| *next < offset).is_some() {}
-        rest.peek() == Some(&offset)
     }
 }
 
@@ -282,19 +273,4 @@ pub(crate) fn create_segment_file(dir: &Path, base: Offset) -> io::Result<File> 
     // Only a roll that failed leaves a file of this name.
     disk::cut(&file, &path, 0, Reason::TornEnd)?;
     Ok(file)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn matching_snapshots_visits_each_segment_once() {
-        let visits = std::cell::Cell::new(0);
-        let mut is_base = ascending_lookup((0..1000).map(|n| Offset(2 * n)).inspect(|_| visits.set(visits.get() + 1)));
-        for offset in (0..3000).step_by(3) {
-            assert_eq!(is_base(Offset(offset)), offset < 2000 && offset & 1 == 0);
-        }
-        assert_eq!(visits.get(), 1000);
-    }
 }

@@ -149,10 +149,7 @@ impl Manager {
             ready(())
         });
         suspect.await;
-        format!(
-            "cannot read segment {base}: {cause}. If no replica has it intact, stop the broker and delete its .index: the next \
-             start sets only the damaged bytes aside"
-        )
+        format!("cannot read segment {base}: {cause}")
     }
 
     /// False once the leader has changed, or the log has given up the segment.

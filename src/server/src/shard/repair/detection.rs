@@ -1,6 +1,7 @@
 //! From errors of a member's logs to the faults of its replicas.
 
 use super::faults::{announce, clear_fault, set_fault};
+use super::holes::set_damage_aside;
 use super::steps::take_offline;
 use crate::partition::{Gaps, Partition, Verdict};
 use crate::shard::failure::{dir_failed, dir_of};
@@ -9,6 +10,7 @@ use crate::shard::replicas::{WarningKind, report_earlier_loss, report_loss};
 use crate::shard::{Shard, removal};
 use corelog_base::{Offset, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::ReplicaFault;
+use corelog_log::Log;
 use corelog_log::directories::dir::{DirState, state_of};
 use corelog_log::recovery::loss::Loss;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
@@ -23,13 +25,17 @@ use std::time::Duration;
 
 /// The pause after a step of a verification, which reads about a megabyte.
 const VERIFY_PAUSE: Duration = Duration::from_millis(10);
+/// The pause after the check of a segment's end, as a multiple of its time: all cores may use one disk.
+const CHECK_PAUSE_FACTOR: u32 = 16;
+const CHECK_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A log was opened: ends its fault, or records what it lacks.
-pub(in crate::shard) fn note_opened(shard: &Shard, partition: &Rc<Partition>) {
+pub(in crate::shard) fn note_opened(shard: &Rc<Shard>, partition: &Rc<Partition>) {
     let (id, name, faults) = (partition.id, &partition.name, &shard.shared.replica_faults);
     let loss = shard.shared.log_dirs.take_loss(&id);
     report_difference(shard, partition);
     report_earlier_loss(shard, partition);
+    check_segment_ends(shard, partition);
     if !shard.is_member() {
         shard.shared.log_warnings.clear(WarningKind::Repair, &id);
         // No repair will come, so compaction need not wait.
@@ -57,6 +63,60 @@ pub(in crate::shard) fn note_opened(shard: &Shard, partition: &Rc<Partition>) {
         }
         None => clear_fault(shard, partition),
     }
+}
+
+/// Looks for missing segments in the background. Nobody reads a follower, so it would otherwise learn of them only as the leader.
+fn check_segment_ends(shard: &Rc<Shard>, partition: &Partition) {
+    let (ends, dir) = partition.with_log(|log| (log.expected_ends(), log.shared_dir()));
+    if ends.is_empty() {
+        return;
+    }
+    let (shard, id, disk) = (shard.clone(), partition.id, partition.disk());
+    runtime::spawn_background(async move {
+        let _turn = shard.replication.segment_check_turn.lock().await;
+        for end in ends.into_iter().take_while(|_| !shard.is_stopping()) {
+            let (dir, begun) = (dir.clone(), shard.now().mono);
+            // An error is no suspicion: retention may have deleted the segment.
+            let missing = disk.run(move || end.missing_offsets(&dir)).await.unwrap_or_default();
+            let pause = CHECK_PAUSE_MAX.min(shard.now().mono.since(begun) * CHECK_PAUSE_FACTOR);
+            if !missing.is_empty() && !shard.is_stopping() {
+                _ = shard.call(shard.placement.owner_of(&id), move |owner| verify_gap(owner, id, missing)).await;
+            }
+            runtime::sleep(pause).await;
+        }
+    })
+    .detach();
+}
+
+async fn verify_gap(shard: Rc<Shard>, id: TopicIdPartition, gap: Range<Offset>) {
+    let Some(partition) = shard.partition(&id) else { return };
+    let gap = gap.start.max(partition.start_offset())..gap.end;
+    if gap.is_empty() || partition.with_log(|log| log.gaps().explains(gap.clone())) {
+        return;
+    }
+    match shard.shared.replica_faults.get(&id) {
+        None => verify(&shard, id, gap.start..gap.start.plus(1)).await,
+        // The operator accepts all its gaps at once, so none may raise the warning again after a restart.
+        Some(ReplicaFault::Damaged) if is_only_replica(&shard, &id) => {
+            _ = partition.update_gaps(|gaps| gaps.note_lost(gap)).await
+        }
+        // A repair reads the whole log.
+        Some(ReplicaFault::Damaged | ReplicaFault::AwaitingReplica) => {}
+        Some(_) if is_only_replica(&shard, &id) => {}
+        // The repair follows the other fault.
+        Some(_) => partition.with_log(|log| log.set_damaged(true)),
+    }
+}
+
+fn is_only_replica(shard: &Shard, id: &TopicIdPartition) -> bool {
+    shard.with_image(|image| image.partition(id).is_some_and(|it| it.replicas.len() == 1))
+}
+
+/// Whether `offset` is in a closed segment that neither the remote tier nor another replica has.
+fn is_only_copy_to_upload(shard: &Shard, partition: &Partition, offset: Offset) -> bool {
+    let awaits_upload =
+        |log: &mut Log| log.tiered_offsets().is_some_and(|it| (it.end..log.active_base()).contains(&offset));
+    partition.leads().is_some() && partition.with_log(awaits_upload) && is_only_replica(shard, &partition.id)
 }
 
 /// A log could not be opened or created.
@@ -117,7 +177,9 @@ pub(in crate::shard) fn close_inconsistent(shard: &Rc<Shard>, partition: &Rc<Par
 pub async fn verify_suspects(shard: Rc<Shard>) {
     while !shard.is_stopping() {
         let (id, offsets) = shard.replication.suspect_logs.next().await;
-        if matches!(shard.shared.replica_faults.get(&id), None | Some(ReplicaFault::Rebuilding)) {
+        if matches!(shard.shared.replica_faults.get(&id), None | Some(ReplicaFault::Rebuilding))
+            || shard.partition(&id).is_some_and(|it| is_only_copy_to_upload(&shard, &it, offsets.start))
+        {
             verify(&shard, id, offsets).await;
         }
         runtime::sleep(VERIFY_PAUSE).await;
@@ -125,7 +187,7 @@ pub async fn verify_suspects(shard: Rc<Shard>) {
 }
 
 /// One step. The rest of a long range queues behind the other suspects.
-async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end }: Range<Offset>) {
+async fn verify(shard: &Rc<Shard>, id: TopicIdPartition, Range { start: offset, end }: Range<Offset>) {
     let Some(partition) = shard.partition(&id) else { return };
     let name = &partition.name;
     let (gap_end, cause) = match partition.verify(offset).await {
@@ -138,7 +200,14 @@ async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end 
             (None, format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()))
         }
     };
-    if shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() == 1))
+    // The damage would stop all uploads, and the disk would fill.
+    if gap_end.is_none()
+        && is_only_copy_to_upload(shard, &partition, offset)
+        && set_damage_aside(shard, &partition, offset).await
+    {
+        return;
+    }
+    if is_only_replica(shard, &id)
         && let Some(next) = if gap_end.is_some() { gap_end } else { end_of_damage(&partition, offset).await }
     {
         // Otherwise the next reader would bring back a warning that the operator has accepted.
@@ -151,7 +220,7 @@ async fn verify(shard: &Shard, id: TopicIdPartition, Range { start: offset, end 
     if is_open && !shard.is_member() {
         let segment_end = partition.with_log(|log| log.repair_segment(offset).end());
         report_loss(shard, &partition, Some(segment_end), cause);
-    } else if is_open {
+    } else if is_open && shard.shared.replica_faults.get(&id) != Some(ReplicaFault::Damaged) {
         partition.with_log(|log| log.set_damaged(true));
         partition.set_gaps(Gaps::Refused);
         partition.set_unrepaired(None);

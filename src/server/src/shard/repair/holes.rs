@@ -63,24 +63,37 @@ struct Repairer {
 
 /// Does nothing while a repair of the partition runs.
 pub(super) fn start(shard: &Rc<Shard>, partition: &Rc<Partition>) {
-    let (id, name, leases) = (partition.id, partition.name.clone(), &shard.replicas.leases);
+    let id = partition.id;
     let is_alone = shard.borrow_image().partition(&id).is_some_and(|it| it.replicas.len() == 1);
-    if !leases.has(&id, Job::Repair) && (!is_alone || partition.refuses_gaps()) {
-        let (lease, compaction) = (leases.request(id, Job::Repair), compaction_of(&shard.shared, partition));
-        let repairer = Repairer {
-            shard: shard.clone(),
-            id,
-            name,
-            lease,
-            compaction,
-            initial_bytes: partition.with_log(|log| log.size_bytes()),
-            added_segment: Cell::new(None),
-        };
+    if !shard.replicas.leases.has(&id, Job::Repair) && (!is_alone || partition.refuses_gaps()) {
+        let repairer = Repairer::new(shard, partition, shard.replicas.leases.request(id, Job::Repair));
         runtime::spawn_background(async move { _ = repairer.run().await }).detach();
     }
 }
 
+/// For an only replica: moves the damaged bytes of the segment with `offset` to a stray log. True if that is done.
+pub(super) async fn set_damage_aside(shard: &Rc<Shard>, partition: &Partition, offset: Offset) -> bool {
+    let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::Repair) else { return false };
+    let is_done = matches!(Repairer::new(shard, partition, lease).round(&mut vec![offset]).await, Ok((None, _)));
+    if is_done {
+        shard.shared.log_warnings.clear(WarningKind::Repair, &partition.id);
+    }
+    is_done
+}
+
 impl Repairer {
+    fn new(shard: &Rc<Shard>, partition: &Partition, lease: Lease) -> Self {
+        Self {
+            shard: shard.clone(),
+            id: partition.id,
+            name: partition.name.clone(),
+            lease,
+            compaction: compaction_of(&shard.shared, partition),
+            initial_bytes: partition.with_log(|log| log.size_bytes()),
+            added_segment: Cell::new(None),
+        }
+    }
+
     fn partition(&self) -> Result<Rc<Partition>, Obstacle> {
         let goes_on = !self.lease.is_cancelled() && !self.shard.is_stopping();
         self.shard.partition(&self.id).filter(|_| goes_on).ok_or(Obstacle::Ended)
@@ -192,7 +205,7 @@ impl Repairer {
         let dir =
             partition.with_log(|log| (log.config().compact || log.config().tiered.is_some()).then(|| log.shared_dir()));
         let Some(dir) = dir.filter(|_| growth >= THREATENING_GROWTH_MIN) else { return Ok(false) };
-        Ok(runtime::blocking(move || fs::free_and_total_bytes(&dir)).await.is_ok_and(|(free, _)| free < growth))
+        Ok(Disk::of(&dir).run(move || fs::free_and_total_bytes(&dir)).await.is_ok_and(|(free, _)| free < growth))
     }
 
     fn is_loss_accepted(&self) -> bool {
@@ -236,7 +249,7 @@ impl Repairer {
         let (dirs, name) = (self.shard.shared.log_dirs.clone(), self.name.clone());
         // If these fail, the next start looks again.
         drop(self.partition()?.update_gaps(GapHistory::forget_sizes).await);
-        drop(runtime::blocking(move || dirs.unmark_damaged(&name)).await);
+        drop(dirs.disk_of(&name).run(move || dirs.unmark_damaged(&name)).await);
         self.partition()?.with_log(|log| log.set_damaged(false));
         wake_cleaner(&self.shard);
         Ok(())
@@ -319,7 +332,7 @@ impl Repairer {
         if rewritten.is_err() {
             let segment = segment.clone();
             // The next start removes what stays.
-            drop(runtime::blocking(move || locked(&segment).abandon()).await);
+            drop(self.shard.shared.log_dirs.disk_of(&self.name).run(move || locked(&segment).abandon()).await);
         }
         if rewritten.is_err_and(|it| it == Obstacle::AbsentReplica || it.needs_operator())
             && self.on(segment, SegmentRepair::has_vanished).await?

@@ -4,13 +4,21 @@ use super::faults::{clear_fault, set_fault};
 use crate::shard::Shard;
 use crate::shard::maintenance::tombstones::report_difference;
 use crate::shard::replicas::WarningKind;
-use crate::shard::replication::repair_fetch::{Answer, ask};
-use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition};
-use corelog_cluster::replication::ReplicaFault;
+use crate::shard::replication::repair_fetch::{Answer, ask, fetch};
+use corelog_base::local::oneshot;
+use corelog_base::{BrokerId, ErrorCode, Offset, TopicIdPartition, TopicPartition};
+use corelog_cluster::replication::{ReplicaFault, reported_compaction};
+use corelog_log::recovery::repair::intact_offsets;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
+use corelog_protocol::Records;
 use corelog_ring::runtime;
+use futures_lite::future::or;
 use std::io;
 use std::rc::Rc;
+use std::time::Duration;
+
+/// The control socket serves one request at a time, so a longer comparison goes on in the background.
+const COMPARISON_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaOrder {
@@ -36,6 +44,8 @@ pub enum OrderError {
     UnusableLeader,
     #[error("the leader has the warning may_differ, so --discard could delete the only copy of records")]
     DifferingLeader,
+    #[error("the leader lacks offset {0}, which this replica has, so --discard could delete its only copy")]
+    IncompleteLeader(Offset),
     #[error("a rebuild needs metadata.version 3.7-IV2 or later")]
     OldMetadataVersion,
     #[error("the disk has no room for a second copy of the log; --discard deletes the old one first")]
@@ -67,6 +77,9 @@ pub async fn perform_order(shard: &Rc<Shard>, name: TopicPartition, order: Repli
                 {
                     return Err(OrderError::DifferingLeader);
                 }
+                Answer::Records { .. } | Answer::Refused if order == ReplicaOrder::DiscardAndRebuild => {
+                    return discard(owner, id, name, registration.leader).await;
+                }
                 Answer::Records { .. } | Answer::Refused => rebuild(&owner, id, &name, order).await?,
             },
         }
@@ -81,8 +94,13 @@ async fn accept(shard: &Shard, id: TopicIdPartition) -> Result<(), OrderError> {
     let partition = shard.partition(&id).ok_or(OrderError::NotOpen)?;
     let is_damaged =
         || matches!(shard.shared.replica_faults.get(&id), Some(ReplicaFault::Damaged | ReplicaFault::AwaitingReplica));
-    let has_lost_records = shard.shared.log_warnings.clear(WarningKind::RecordsLost, &id);
-    if !has_lost_records && !is_damaged() && !partition.with_log(|log| log.gaps().may_differ) {
+    let clear = |kind| shard.shared.log_warnings.clear(kind, &id);
+    let was_refused = shard.shared.replica_faults.get(&id).is_none() && clear(WarningKind::Repair);
+    if !clear(WarningKind::RecordsLost)
+        && !was_refused
+        && !is_damaged()
+        && !partition.with_log(|log| log.gaps().may_differ)
+    {
         return Err(OrderError::NothingToAccept);
     }
     let update = partition.update_gaps(|gaps| {
@@ -106,11 +124,84 @@ async fn rebuild(
     order: ReplicaOrder,
 ) -> Result<(), OrderError> {
     let (dirs, rebuilt) = (shard.shared.log_dirs.clone(), name.clone());
-    if order == ReplicaOrder::Rebuild && !runtime::blocking(move || dirs.has_room_to_rebuild(&rebuilt)).await? {
+    if order == ReplicaOrder::Rebuild && !dirs.disk_of(name).run(move || dirs.has_room_to_rebuild(&rebuilt)).await? {
         return Err(OrderError::NoRoom);
     }
     if shard.partition(&id).is_some() {
         set_fault(shard, id, name, ReplicaFault::NeedsRebuild, "an operator has ordered a rebuild");
     }
     shard.shared.replica_faults.get(&id).map(drop).ok_or(OrderError::NotOpen)
+}
+
+/// Orders the deletion once the leader has shown the log's records. The replica goes on meanwhile.
+async fn discard(
+    shard: Rc<Shard>,
+    id: TopicIdPartition,
+    name: TopicPartition,
+    leader: BrokerId,
+) -> Result<(), OrderError> {
+    let (sender, outcome) = oneshot();
+    runtime::spawn_background(async move {
+        let order = ReplicaOrder::DiscardAndRebuild;
+        let ordered = async {
+            compare_with_leader(&shard, id, leader).await?;
+            rebuild(&shard, id, &name, order).await.map(|()| shard.shared.replica_faults.set_order(&id, order))
+        };
+        match ordered.await {
+            Err(error) if sender.is_abandoned() && shard.borrow_image().partition(&id).is_some() => {
+                let cause = format!("the log was not discarded: {error}");
+                shard.shared.log_warnings.set(WarningKind::Repair, id, &name, &cause);
+                tracing::error!(topic = %name.topic, partition = %name, "{cause}");
+            }
+            result => sender.send(result),
+        }
+    })
+    .detach();
+    let still_running = async {
+        runtime::sleep(COMPARISON_WAIT).await;
+        Ok(())
+    };
+    or(async { outcome.await.unwrap_or(Err(OrderError::NotOpen)) }, still_running).await
+}
+
+/// Reads the leader's batches for the committed offsets of an open log. A leader may not know of its own damage.
+async fn compare_with_leader(shard: &Shard, id: TopicIdPartition, leader: BrokerId) -> Result<(), OrderError> {
+    let Some((own, mut next, end)) =
+        shard.partition(&id).map(|it| (Rc::downgrade(&it), it.local_start_offset(), it.high_watermark()))
+    else {
+        return Ok(());
+    };
+    // A Java leader names its log start offset only beside records.
+    next = next.max(fetch(shard, leader, id, end.plus(-1)).await.map_or(next, |it| Offset(it.log_start_offset)));
+    while next < end {
+        let data = fetch(shard, leader, id, next).await;
+        let leads = shard.borrow_image().partition(&id).is_some_and(|it| it.leader == leader);
+        let (data, own) =
+            (data.filter(|_| leads).ok_or(OrderError::UnusableLeader)?, own.upgrade().ok_or(OrderError::NotOpen)?);
+        let assumed = if own.with_log(|log| log.config().compact) { end } else { Offset::ZERO };
+        let removed_before =
+            reported_compaction(&data).map_or(assumed, |it| it.started_before).max(Offset(data.log_start_offset));
+        let batches = match (ErrorCode::from_wire(data.error_code), &data.records) {
+            (ErrorCode::None, Some(Records::Bytes(records))) => Vec::from_iter(intact_offsets(records)),
+            (ErrorCode::OffsetOutOfRange, _) => Vec::from_iter(Some(end..end)),
+            (ErrorCode::OffsetMovedToTieredStorage, _) => {
+                Vec::from_iter(Some(next..own.with_log(|log| log.repair_segment(next).end())))
+            }
+            // The operator's order is the only way out under such a leader.
+            (ErrorCode::TopicAuthorizationFailed, _) => return Ok(()),
+            _ => Vec::new(),
+        };
+        batches.first().filter(|first| first.end > next).ok_or(OrderError::UnusableLeader)?;
+        for batch in batches {
+            let gap = next.max(removed_before).max(own.local_start_offset())..batch.start.min(end);
+            if !gap.is_empty()
+                && let (records, _) = own.read_intact(gap.start).await.map_err(|_| OrderError::NotOpen)?
+                && let Some(kept) = intact_offsets(&records).next().filter(|kept| kept.start < gap.end)
+            {
+                return Err(OrderError::IncompleteLeader(kept.start.max(gap.start)));
+            }
+            next = next.max(batch.end);
+        }
+    }
+    Ok(())
 }

@@ -11,7 +11,7 @@ use crate::shard::{Shard, removal};
 use corelog_base::{TopicIdPartition, TopicPartition, Uuid};
 use corelog_cluster::replication::{Repair, ReplicaFault, ReplicaStanding};
 use corelog_log::removal::stray::StrayLog;
-use corelog_ring::{fs, runtime};
+use corelog_ring::fs;
 use std::rc::Rc;
 
 /// The caller keeps new metadata from the cores meanwhile.
@@ -104,7 +104,7 @@ async fn close(shard: &Rc<Shard>, partition: Rc<Partition>) {
     lease.granted().await;
     let (dirs, mut tries) = (shard.shared.log_dirs.clone(), RELEASE_TRIES);
     match into_log(partition, &mut tries).await {
-        Some(log) => runtime::blocking(move || dirs.close_all(vec![(log, high_watermark)], 1)).await,
+        Some(log) => dirs.disk_of(&name).run(move || dirs.close_all(vec![(log, high_watermark)], 1)).await,
         None => dirs.of_partition(&name).into_iter().for_each(|dir| dir.leave_unclean()),
     }
 }
@@ -130,7 +130,7 @@ async fn may_rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition)
         None if is_compacted() => return refuse(NEEDS_ORDER),
         _ => {}
     }
-    let has_room = runtime::blocking(move || dirs.has_room_to_rebuild(&rebuilt)).await;
+    let has_room = dirs.disk_of(name).run(move || dirs.has_room_to_rebuild(&rebuilt)).await;
     has_room.is_ok_and(|has_room| has_room || refuse(NO_ROOM))
 }
 
@@ -152,7 +152,7 @@ async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition)
         }
         std::io::Result::Ok(path)
     };
-    match runtime::blocking(set_aside).await {
+    match shard.shared.log_dirs.disk_of(name).run(set_aside).await {
         Ok(None) => true,
         Ok(Some(_)) if order == Some(ReplicaOrder::DiscardAndRebuild) => {
             faults.note_rebuild(&id);
@@ -177,7 +177,7 @@ async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition)
 
 async fn restore_topic_id(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) -> bool {
     let (dirs, restored) = (shard.shared.log_dirs.clone(), name.clone());
-    match runtime::blocking(move || dirs.restore_topic_id(&restored, id.topic_id)).await {
+    match dirs.disk_of(name).run(move || dirs.restore_topic_id(&restored, id.topic_id)).await {
         Ok(false) => {}
         Ok(true) => tracing::warn!(
             topic = %name.topic, partition = %name,

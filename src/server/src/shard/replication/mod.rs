@@ -49,6 +49,8 @@ pub struct Replication {
     pub(super) suspect_logs: Rc<SuspectLogs>,
     /// One damaged log at a time is read and repaired.
     pub(super) repair_turn: Lock,
+    /// One opened log at a time has the ends of its segments checked.
+    pub(super) segment_check_turn: Lock,
     started: Cell<bool>,
     pub(super) fetchers: fetcher::Fetchers,
     sessions: follower_reads::Sessions,

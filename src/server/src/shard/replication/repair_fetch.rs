@@ -87,7 +87,12 @@ fn ends_before(shard: &Shard, follower: BrokerId, id: TopicIdPartition, offset: 
     end.is_some_and(|end| (Offset::ZERO..=offset).contains(&end))
 }
 
-async fn fetch(shard: &Shard, broker: BrokerId, id: TopicIdPartition, offset: Offset) -> Option<PartitionData> {
+pub(in crate::shard) async fn fetch(
+    shard: &Shard,
+    broker: BrokerId,
+    id: TopicIdPartition,
+    offset: Offset,
+) -> Option<PartitionData> {
     let partition = FetchPartition {
         partition: id.partition,
         fetch_offset: offset.0,
@@ -158,6 +163,7 @@ pub async fn read_for_repair(shard: Rc<Shard>, id: TopicIdPartition, offset: Off
         };
     Fetched {
         last_stable_offset,
+        log_start_offset: partition.start_offset().0,
         remote: Some(Box::new(records)),
         compaction: Some(Box::new(compaction)),
         ..Fetched::failed(error)

@@ -112,7 +112,7 @@ impl Repairer {
         let (partition, segment) = (self.partition()?, segment.clone());
         let earlier = partition.with_log(|log| log.segments_before(&locked(&segment)));
         // The log has to learn of the file, even if the repair is cancelled meanwhile.
-        let placeholder = runtime::blocking(move || locked(&segment).end_at(end, &earlier)).await;
+        let placeholder = partition.disk().run(move || locked(&segment).end_at(end, &earlier)).await;
         let placeholder = placeholder.map_err(|_| Obstacle::Temporary)?;
         partition.with_log(|log| log.add_placeholder(placeholder));
         self.added_segment.set(Some(end));
