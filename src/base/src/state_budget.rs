@@ -1,6 +1,6 @@
 //! The node's limit on memory for state that clients create (`corelog.state.max.bytes`).
 //!
-//! Each kind of state has a fixed share, a [`Budget`], which all cores use together. An owner, such as a group or a
+//! Each kind of state has a [`Budget`] for all cores, which borrows from one pool. An owner, such as a group or a
 //! session, holds a [`Charge`] of its size. The shared counter is touched only when that size changes.
 //!
 //! An owner asks before it grows on a client's behalf. What is loaded or replicated is charged without asking, so a
@@ -8,7 +8,14 @@
 //!
 //! The [shares of services](super::services::ServiceBudget) are budgets of the same type.
 
+mod sharing;
+mod users;
+
+pub use sharing::default_limit;
+pub use users::{Account, User};
+
 use bytes::Bytes;
+use sharing::SharedPool;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -83,9 +90,10 @@ impl StateKind {
 pub struct StateBudget([Budget; StateKind::ALL.len()]);
 
 impl StateBudget {
-    /// Divides `bytes` among the kinds.
+    /// A pool of `bytes` for all kinds.
     pub fn new(bytes: usize) -> Self {
-        Self(StateKind::ALL.map(|kind| Budget::new(kind, bytes / 100 * kind.percent())))
+        let shared = Arc::new(SharedPool::new(bytes));
+        Self(StateKind::ALL.map(|kind| Budget::default().with(kind.name(), Memory::Shared(shared.clone(), kind))))
     }
 
     /// The budget of one kind.
@@ -101,6 +109,8 @@ pub enum Claim {
     New,
     /// An existing owner that holds this many bytes.
     Growth(usize),
+    /// An owner of this many bytes changes what it has. This may overdraw the pool by a sixteenth, whoever asks.
+    Update(usize),
 }
 
 /// Why memory is refused.
@@ -119,9 +129,23 @@ struct Pool {
     name: &'static str,
     /// Is charged whatever this one is.
     whole: Budget,
-    limit: usize,
-    used: AtomicUsize,
+    memory: Memory,
     refusals: AtomicU64,
+}
+
+#[derive(Debug)]
+enum Memory {
+    Fixed { limit: usize, used: AtomicUsize },
+    Shared(Arc<SharedPool>, StateKind),
+}
+
+impl Pool {
+    fn used(&self) -> &AtomicUsize {
+        match &self.memory {
+            Memory::Fixed { used, .. } => used,
+            Memory::Shared(shared, kind) => shared.counter(*kind),
+        }
+    }
 }
 
 /// The budget of one kind of state. Clones are the same budget. The default has no limit.
@@ -142,18 +166,34 @@ impl Budget {
 
     /// A budget with a limit of its own, whose use and refusals also count in this one.
     pub fn part(&self, name: &'static str, limit: usize) -> Self {
-        let (used, refusals) = Default::default();
-        Self(Some(Arc::new(Pool { name, whole: self.clone(), limit, used, refusals })))
+        self.with(name, Memory::Fixed { limit, used: AtomicUsize::new(0) })
     }
 
-    /// The limit, in bytes.
+    fn with(&self, name: &'static str, memory: Memory) -> Self {
+        Self(Some(Arc::new(Pool { name, whole: self.clone(), memory, refusals: AtomicU64::new(0) })))
+    }
+
+    fn shared(&self) -> Option<(&SharedPool, StateKind)> {
+        let Memory::Shared(shared, kind) = &self.0.as_ref()?.memory else { return None };
+        Some((shared, *kind))
+    }
+
+    /// The account of `user`; `None` unless this is a budget of client state. Takes a lock.
+    pub fn account(&self, user: &User) -> Option<Arc<Account>> {
+        self.shared().map(|(shared, _)| shared.accounts.of(user))
+    }
+
+    /// The limit, in bytes. That of a kind of state falls as the other kinds grow.
     pub fn limit(&self) -> usize {
-        self.0.as_ref().map_or(usize::MAX, |pool| pool.limit)
+        self.0.as_ref().map_or(usize::MAX, |pool| match &pool.memory {
+            Memory::Fixed { limit, .. } => *limit,
+            Memory::Shared(shared, kind) => shared.limit(*kind),
+        })
     }
 
     /// The bytes that are charged.
     pub fn used(&self) -> usize {
-        self.0.as_ref().map_or(0, |pool| pool.used.load(Ordering::Relaxed))
+        self.0.as_ref().map_or(0, |pool| pool.used().load(Ordering::Relaxed))
     }
 
     /// How often memory was refused.
@@ -161,9 +201,15 @@ impl Budget {
         self.0.as_ref().map_or(0, |pool| pool.refusals.load(Ordering::Relaxed))
     }
 
-    /// The most that one owner may hold, in bytes.
+    /// The most that one owner may hold, in bytes. It is constant, because clients do not retry after this refusal.
     pub fn owner_limit(&self) -> usize {
-        (self.limit() / 2).min(OWNER_BYTES_MAX).max(self.limit() / 8)
+        let share = match self.shared() {
+            // Unlike a request to a group, an append does not take longer with more state.
+            Some((shared, StateKind::Producers)) => shared.bytes,
+            Some((shared, kind)) => shared.share(kind),
+            None => self.limit(),
+        };
+        (share / 2).min(OWNER_BYTES_MAX).max(share / 8)
     }
 
     /// Whether `more` bytes fit, without counting a refusal. The caller charges them before it yields, so the limit is
@@ -172,14 +218,21 @@ impl Budget {
     /// # Errors
     /// The limit that would be exceeded.
     pub fn check(&self, claim: Claim, more: usize) -> Result<(), Exceeded> {
+        self.check_for(None, claim, more)
+    }
+
+    fn check_for(&self, account: Option<&Arc<Account>>, claim: Claim, more: usize) -> Result<(), Exceeded> {
         if more == 0 {
             return Ok(());
         }
-        let limit = self.limit();
+        let (limit, shared) = (self.limit(), self.shared().map(|(shared, _)| shared));
+        let for_others = shared.zip(account).map_or(0, |(shared, account)| shared.room_for_others(account, more));
         let (held, ceiling) = match claim {
+            Claim::New if account.is_some() => (0, (limit - limit / 32).saturating_sub(for_others)),
             Claim::New if more > SMALL_OWNER_BYTES_MAX => (0, limit - limit / 4),
             Claim::New => (0, limit - limit / 8),
-            Claim::Growth(held) => (held, limit),
+            Claim::Growth(held) => (held, limit.saturating_sub(for_others)),
+            Claim::Update(held) => (held, limit + shared.map_or(0, |shared| shared.bytes / 16)),
         };
         if held.saturating_add(more) > self.owner_limit() {
             return Err(Exceeded::Owner);
@@ -192,20 +245,41 @@ impl Budget {
     /// # Errors
     /// The limit that would be exceeded.
     pub fn admit(&self, claim: Claim, more: usize) -> Result<(), Exceeded> {
-        self.check(claim, more).inspect_err(|exceeded| self.count_refusal(*exceeded))
+        self.admit_for(None, claim, more)
     }
 
-    /// Counts and logs a refusal. The lines of a kind are equal, so that the log's limit on repeats applies.
+    /// As [`admit`](Self::admit), for state that is charged to a user.
+    ///
+    /// # Errors
+    /// The limit that would be exceeded; [`Exceeded::Node`] also if the remaining memory is kept for other users.
+    pub fn admit_for(&self, account: Option<&Arc<Account>>, claim: Claim, more: usize) -> Result<(), Exceeded> {
+        self.check_for(account, claim, more).inspect_err(|exceeded| self.report(account, *exceeded, more))
+    }
+
+    /// Counts and logs a refusal.
     pub fn count_refusal(&self, exceeded: Exceeded) {
+        self.report(None, exceeded, 0);
+    }
+
+    /// The values rarely change, so that the log's limit on equal lines applies.
+    fn report(&self, account: Option<&Arc<Account>>, exceeded: Exceeded, more: usize) {
         let Some(pool) = &self.0 else { return };
         self.add_refusal();
+        let (limit, shared) = (self.limit(), self.shared().map(|(shared, _)| shared));
+        let node_bytes = shared.map_or(limit, |shared| shared.bytes);
         let (reached, limit_bytes) = match exceeded {
-            Exceeded::Node => ("the node's limit", pool.limit),
+            Exceeded::Node if account.is_some() && self.has_room(more + limit / 32) => {
+                ("this user's part of the node's limit", node_bytes)
+            }
+            Exceeded::Node => ("the node's limit", node_bytes),
             Exceeded::Owner => ("the limit for one group, partition, session or id", self.owner_limit()),
         };
         tracing::warn!(
             kind = pool.name,
             limit_bytes,
+            user = account.map(|account| tracing::field::display(&account.user)),
+            user_mib = account.map(|account| account.bytes() >> 20),
+            largest_kind = shared.and_then(SharedPool::largest_kind).map(StateKind::name),
             "refusing new client state: it has reached {reached}; raise {KEY} to allow more"
         );
     }
@@ -232,7 +306,7 @@ impl Budget {
     /// For state without a [`Charge`]: something of `old` bytes now has `new` bytes, whatever the limit.
     pub fn replace(&self, old: usize, new: usize) {
         // Wraps around to a subtraction where it shrinks.
-        self.pools().for_each(|pool| _ = pool.used.fetch_add(new.wrapping_sub(old), Ordering::Relaxed));
+        self.pools().for_each(|pool| _ = pool.used().fetch_add(new.wrapping_sub(old), Ordering::Relaxed));
     }
 
     fn pools(&self) -> impl Iterator<Item = &Pool> {
@@ -249,10 +323,20 @@ impl Budget {
 
     fn change(&self, charge: &mut Charge, bytes: usize) {
         if charge.budget != *self {
-            *charge = Charge { budget: self.clone(), bytes: 0 };
+            *charge = Charge { budget: self.clone(), bytes: 0, account: charge.account.clone() };
         }
         self.replace(charge.bytes, bytes);
+        if let Some(account) = &charge.account {
+            account.replace(charge.bytes, bytes);
+        }
         charge.bytes = bytes;
+    }
+
+    /// A charge of `bytes` to a user, whatever the limit.
+    pub fn charge_for(&self, account: Option<&Arc<Account>>, bytes: usize) -> Charge {
+        let mut charge = self.charge(bytes);
+        charge.attribute(account);
+        charge
     }
 
     /// A charge of `bytes`, whatever the limit.
@@ -268,9 +352,23 @@ impl Budget {
 pub struct Charge {
     budget: Budget,
     bytes: usize,
+    account: Option<Arc<Account>>,
 }
 
 impl Charge {
+    /// The account of its user, if that is known.
+    pub fn account(&self) -> Option<&Arc<Account>> {
+        self.account.as_ref()
+    }
+
+    /// Gives it a user, unless it has one.
+    pub fn attribute(&mut self, account: Option<&Arc<Account>>) {
+        if let (None, Some(account)) = (&self.account, account) {
+            account.replace(0, self.bytes);
+            self.account = Some(account.clone());
+        }
+    }
+
     /// What it holds.
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -302,6 +400,9 @@ impl Clone for Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         self.budget.replace(self.bytes, 0);
+        if let Some(account) = &self.account {
+            account.replace(self.bytes, 0);
+        }
     }
 }
 
@@ -310,12 +411,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shares_add_up_and_each_kind_has_its_own() {
+    fn a_kind_borrows_all_but_the_reserves_of_the_others() {
         let all = StateBudget::new(1_000_000);
-        assert_eq!(StateKind::ALL.iter().map(|kind| all.of(*kind).limit()).sum::<usize>(), 1_000_000);
+        assert_eq!([StateKind::Offsets, StateKind::Telemetry].map(|kind| all.of(kind).limit()), [900_000, 50_000]);
         let _full = all.of(StateKind::Groups).charge(1_000_000);
         for kind in StateKind::ALL {
-            assert_eq!(all.of(kind).limit(), 10_000 * kind.percent());
+            assert!(kind == StateKind::Groups || all.of(kind).limit() == 1_250 * kind.percent());
             assert_eq!(all.of(kind).check(Claim::New, 1).is_err(), kind == StateKind::Groups);
         }
     }

@@ -48,6 +48,11 @@ impl Principal {
         &self.text
     }
 
+    /// `<type>:<name>`, without a copy.
+    pub fn to_shared(&self) -> Arc<str> {
+        self.text.clone()
+    }
+
     /// True for `User:ANONYMOUS`.
     pub fn is_anonymous(&self) -> bool {
         self.principal_type() == USER && self.name() == ANONYMOUS

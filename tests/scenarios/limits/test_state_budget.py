@@ -3,6 +3,7 @@
 The rules for each kind are tested beside the code. Here a running node shows that they are in force."""
 
 import itertools
+import socket
 import uuid
 
 import pytest
@@ -62,7 +63,7 @@ def test_long_group_ids_do_not_end_a_node_with_512_mb(make_broker):
     broker = start(make_broker, ["prlimit", f"--data={512 << 20}"])
     with Connection(broker.address) as connection:
         assert commit(connection, LONG, 1_000) == {UNKNOWN_SERVER_ERROR}
-        assert 127 << 20 < metric(broker, "corelog_state_limit_bytes") <= 128 << 20
+        assert 115 << 20 < metric(broker, "corelog_state_limit_bytes", kind="offsets") < 116 << 20
         before = used(broker, "groups"), used(broker, "offsets")
         count = accepted((commit(connection, f"{n}{LONG}") == {0} for n in itertools.count()), within=2_000)
         assert commit(connection, f"{count}{LONG}") == {NOT_AVAILABLE}
@@ -74,10 +75,26 @@ def test_long_group_ids_do_not_end_a_node_with_512_mb(make_broker):
         assert (used(broker, "groups"), used(broker, "offsets")) == before
 
 
+def test_a_flood_of_groups_borrows_memory_and_leaves_room_for_another_user_also_after_a_restart(make_broker):
+    broker = start(make_broker, corelog_state_max_bytes=1 << 20)
+    names = (f"{n:01000}" for n in itertools.count())
+    for is_restarted in False, True:
+        if is_restarted:
+            broker.restart()
+        with Connection(broker.address) as flooding, Connection(broker.address) as other:
+            other.socket.close()
+            other.socket = socket.create_connection(flooding.socket.getpeername(), 30, source_address=("127.0.0.2", 0))
+            eventually(lambda: commit(flooding, "g") == {0}, "the coordinator")
+            accepted((commit(flooding, name) == {0} for name in names), within=500)
+            assert used(broker, "groups") + used(broker, "offsets") > 700_000
+            assert [commit(flooding, next(names)), commit(flooding, "g"), commit(other, next(names))] == [{NOT_AVAILABLE}, {0}, {0}]
+        eventually(lambda: any("this user's part" in line and "127.0.0.1" in line for line in broker.read_log().splitlines()), "the warning")
+
+
 def test_a_flood_of_producer_ids_spares_known_producers_and_other_partitions_and_is_loaded_whole(make_broker):
     broker = start(make_broker, corelog_state_max_bytes=1 << 20)
     with Connection(broker.address) as connection:
-        count = accepted((produce(connection, producer) == 0 for producer in itertools.count()), within=2_000)
+        count = accepted((produce(connection, producer) == 0 for producer in itertools.count()), within=3_000)
         assert [produce(connection, count), produce(connection, 0, sequence=1), produce(connection, count, partition=1)] == [THROTTLED, 0, 0]
     held = used(broker, "producers")
     with Connection(broker.restart(corelog_state_max_bytes=1000).address) as connection:
@@ -87,7 +104,7 @@ def test_a_flood_of_producer_ids_spares_known_producers_and_other_partitions_and
     assert used(broker, "producers") == held
 
 
-def test_sessions_telemetry_and_transactional_ids_stay_within_their_shares(make_broker):
+def test_sessions_telemetry_and_transactional_ids_stay_within_their_limits(make_broker):
     broker = start(make_broker, corelog_state_max_bytes=1 << 20)
     with Connection(broker.address, client_id=LONG) as connection:
         for refused in fetch(connection, "no name"), fetch(connection, "t", 1_000):
@@ -106,8 +123,8 @@ def test_sessions_telemetry_and_transactional_ids_stay_within_their_shares(make_
 
         connection.ask(FIND_COORDINATOR, 2, Key="first", KeyType=1)
         eventually(lambda: init("first") == 0, "the coordinator")
-        accepted((init(f"id-{n}") == 0 for n in itertools.count()), within=500)
-        assert (init("another-id"), init("first")) == (NOT_AVAILABLE, 0)
+        accepted((init(f"{n:02000}") == 0 for n in itertools.count()), within=500)
+        assert (init("x" * 2_000), init("first")) == (NOT_AVAILABLE, 0)
 
 
 def test_a_session_takes_a_limited_number_of_unknown_partitions(make_broker):

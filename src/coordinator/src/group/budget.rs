@@ -2,11 +2,11 @@
 //!
 //! A group knows its size. After a step that may have changed it, [`Groups::settle`] makes its charge equal to that.
 
-use super::Groups;
 use super::consumer::Refusal;
+use super::{Groups, Request};
 use corelog_base::ErrorCode;
 use corelog_base::footprint::{self, slot};
-use corelog_base::state_budget::{Claim, Exceeded, KEY, StateKind};
+use corelog_base::state_budget::{Account, Charge, Claim, Exceeded, KEY, StateKind, User};
 use corelog_protocol::Str;
 use std::sync::Arc;
 
@@ -50,7 +50,46 @@ impl From<Exceeded> for Refusal {
     }
 }
 
+/// A request that adds a member. Any other request of a member is an update.
+pub(super) struct Joining {
+    pub group: Str,
+    pub account: Option<Arc<Account>>,
+}
+
 impl Groups {
+    pub(super) fn joining_of(&self, request: &Request) -> Option<Joining> {
+        let is_member = |group: &str, id: &str| self.groups.get(group).is_some_and(|it| it.member(id).is_some());
+        let (caller, group) = match request {
+            Request::Join(caller, it) if !is_member(&it.group_id, &it.member_id) => (caller, &it.group_id),
+            Request::ConsumerHeartbeat(caller, it) if it.member_epoch == 0 => (caller, &it.group_id),
+            Request::ShareHeartbeat(caller, it) if it.member_epoch == 0 => (caller, &it.group_id),
+            Request::StreamsHeartbeat(caller, it) if it.member_epoch == 0 => (caller, &it.group_id),
+            _ => return None,
+        };
+        Some(Joining { group: group.clone(), account: self.account(group, caller.user.as_ref()) })
+    }
+
+    /// The account that group `id` is charged to, or else that of `user`.
+    pub(super) fn account(&self, id: &str, user: Option<&User>) -> Option<Arc<Account>> {
+        let known = self.charge(id).and_then(Charge::account).or_else(|| self.offsets.account(id));
+        known.cloned().or_else(|| self.budget.of(StateKind::Groups).account(user?))
+    }
+
+    /// Charges group `id` and its offsets to `account`, unless they have a user.
+    pub(super) fn attribute(&mut self, id: &str, account: Option<&Arc<Account>>) {
+        if account.is_none() {
+            return;
+        }
+        let charge = (self.groups.get_mut(id).map(|group| &mut group.charge))
+            .or_else(|| self.consumers.get_mut(id).map(|group| &mut group.charge))
+            .or_else(|| self.streams.get_mut(id).map(|group| &mut group.charge))
+            .or_else(|| self.shares.get_mut(id).map(|group| &mut group.charge));
+        if let Some(charge) = charge {
+            charge.attribute(account);
+            self.offsets.attribute(id, charge.account());
+        }
+    }
+
     /// Brings the charge of group `id` up to date.
     pub(super) fn settle(&mut self, id: &str) {
         let (bytes, charge) = if let Some(group) = self.groups.get_mut(id) {
@@ -78,32 +117,29 @@ impl Groups {
 
     /// The charge of group `id`; 0 where there is none.
     pub(super) fn charged(&self, id: &str) -> usize {
-        let charge = (self.groups.get(id).map(|group| &group.charge))
+        self.charge(id).map_or(0, Charge::bytes)
+    }
+
+    fn charge(&self, id: &str) -> Option<&Charge> {
+        (self.groups.get(id).map(|group| &group.charge))
             .or_else(|| self.consumers.get(id).map(|group| &group.charge))
             .or_else(|| self.streams.get(id).map(|group| &group.charge))
-            .or_else(|| self.shares.get(id).map(|group| &group.charge));
-        charge.map_or(0, |charge| charge.bytes())
+            .or_else(|| self.shares.get(id).map(|group| &group.charge))
     }
 
     /// Whether group `id` may have `bytes`, in so many `records`. It may if that is no more than it has.
     pub(super) fn admit_group(&self, id: &str, bytes: usize, records: usize) -> Result<(), Exceeded> {
         let held = self.charged(id);
-        self.admit(StateKind::Groups, id, held, bytes.saturating_sub(held), records)
-    }
-
-    /// Whether group `id`, which has `held` bytes of `kind`, may have `more`, in so many `records` in all.
-    pub(super) fn admit(
-        &self,
-        kind: StateKind,
-        id: &str,
-        held: usize,
-        more: usize,
-        records: usize,
-    ) -> Result<(), Exceeded> {
-        if more > 0 {
-            check_records(id, records)?;
+        if bytes <= held {
+            return Ok(());
         }
-        self.budget.of(kind).admit(if held == 0 { Claim::New } else { Claim::Growth(held) }, more)
+        check_records(id, records)?;
+        let (claim, account) = match &self.joining {
+            Some(joining) => (addition(held), joining.account.as_ref()),
+            None if held == 0 => (Claim::New, None),
+            None => (Claim::Update(held), self.charge(id).and_then(Charge::account)),
+        };
+        self.budget.of(StateKind::Groups).admit_for(account, claim, bytes - held)
     }
 
     /// Refuses records of at least `bytes` before they are built, with the error that the log would give.
@@ -115,6 +151,11 @@ impl Groups {
         tracing::warn!(limit_bytes, "refusing a request whose records exceed max.message.bytes of __consumer_offsets");
         Err(Refusal::new(ErrorCode::UnknownServerError, "The records exceed max.message.bytes of __consumer_offsets."))
     }
+}
+
+/// The claim for new members or offsets of a group that has `held` bytes of them.
+pub fn addition(held: usize) -> Claim {
+    if held == 0 { Claim::New } else { Claim::Growth(held) }
 }
 
 /// Whether a group with this id may have so many members, offsets or share partitions.

@@ -5,6 +5,7 @@
 //! at once; such an append is about its group, and what was decided on it fails with it.
 
 use super::effects::{Append, AppendId, Batch, Effects, Record, Subject, Token};
+use super::offsets::Reserved;
 use super::request::{Answer, Request, TxnEnd};
 use super::write::Write;
 use super::{Groups, Step};
@@ -12,10 +13,9 @@ use crate::group::classic::member::Member;
 use crate::group::offsets::committed::{Key, OffsetAndMetadata};
 use crate::machine::append_error;
 use bytes::Bytes;
-use corelog_base::state_budget::Charge;
 use corelog_base::{ErrorCode, Offset, ProducerId};
 use corelog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// What follows an append.
@@ -67,7 +67,7 @@ pub(super) struct Commit {
     pub group: Arc<str>,
     pub entries: Vec<(Arc<str>, i32, OffsetAndMetadata)>,
     /// Memory for the new offsets and for a new group, until they take effect.
-    pub _reserved: [Charge; 2],
+    pub reserved: Reserved,
 }
 
 /// See [`Then::Removed`].
@@ -217,14 +217,15 @@ impl Groups {
         }
     }
 
-    /// Offsets of `group` that are on their way into the log.
-    pub(super) fn commits_in_flight<'a>(&'a self, group: &'a str) -> impl Iterator<Item = Key> + 'a {
+    /// Offsets of the wanted groups that are on their way into the log.
+    pub(super) fn commits_in_flight(&self, is_wanted: impl Fn(&str) -> bool) -> BTreeSet<Key> {
         self.in_flight
             .iter()
             .filter_map(move |(_, then)| match then {
-                Then::Commit(commit) | Then::Pending(_, commit) if &*commit.group == group => Some(commit),
+                Then::Commit(commit) | Then::Pending(_, commit) if is_wanted(&commit.group) => Some(commit),
                 _ => None,
             })
             .flat_map(|c| c.entries.iter().map(|(topic, partition, _)| Key::new(&c.group, topic, *partition)))
+            .collect()
     }
 }

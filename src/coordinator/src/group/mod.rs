@@ -44,7 +44,7 @@ use corelog_protocol::Str;
 use in_flight::Then;
 use offsets::committed::Offsets;
 use share::ShareGroup;
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use streams::StreamsGroup;
 use timers::{Timer, Timers};
@@ -75,6 +75,7 @@ pub struct Groups {
     scans: RegexScans,
     /// The look for expired offsets, while it is under way.
     sweep: Option<offsets::expiry::Sweep>,
+    deleted_topics: BTreeMap<Arc<str>, offsets::deleted_topics::DeletedTopic>,
     image: Arc<MetadataImage>,
     hashes: TopicHashes,
     /// The offset of the last image that brought topics.
@@ -86,6 +87,8 @@ pub struct Groups {
     /// Records of no use here, met while loading.
     passed_over: u64,
     budget: StateBudget,
+    /// Set while the request of a new member is handled.
+    joining: Option<budget::Joining>,
     /// The most that the records of one append may have.
     append_bytes_max: usize,
 }
@@ -106,6 +109,7 @@ impl Groups {
             busy: HashMap::new(),
             scans: RegexScans::default(),
             sweep: None,
+            deleted_topics: BTreeMap::new(),
             image: Arc::default(),
             hashes: TopicHashes::default(),
             topics_since: -1,
@@ -114,6 +118,7 @@ impl Groups {
             counts: Counts::default(),
             passed_over: 0,
             budget: StateBudget::default(),
+            joining: None,
             append_bytes_max: usize::MAX,
         }
     }
@@ -127,7 +132,15 @@ impl Groups {
             // The other kinds of groups are settled when they write.
             _ => None,
         };
+        let joining = self.joining_of(&request);
+        let outer = std::mem::replace(&mut self.joining, joining);
+        if !self.deleted_topics.is_empty() {
+            self.finish_deletions_before(&request, step);
+        }
         self.dispatch(request, step);
+        if let Some(joined) = std::mem::replace(&mut self.joining, outer) {
+            self.attribute(&joined.group, joined.account.as_ref());
+        }
         if let Some(id) = changed {
             self.settle(&id);
         }
@@ -192,6 +205,7 @@ impl Groups {
                 Timer::Join(group) => self.join_timer(group, step),
                 Timer::Sync(group) => self.sync_timer(group, step),
                 Timer::Expiry => self.expire_offsets(step),
+                Timer::DeletedTopics => self.continue_deletions(step),
             }
             if let Some(id) = changed {
                 self.settle(&id);

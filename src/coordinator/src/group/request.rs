@@ -3,6 +3,7 @@
 use super::ScanOutcome;
 use super::share::{AlterAsk, Altered, Answered, Partitioned};
 use super::streams::Answered as StreamsAnswered;
+use corelog_base::state_budget::User;
 use corelog_base::{ErrorCode, ProducerEpoch, ProducerId, Uuid};
 use corelog_log::Verification;
 use corelog_protocol::Str;
@@ -44,6 +45,8 @@ pub struct Caller {
     pub api_version: i16,
     /// Whose permissions limit the topics of a regular expression; `None` without an authorizer.
     pub requester: Option<Requester>,
+    /// Who is charged for the state that the request creates.
+    pub user: Option<User>,
 }
 
 /// A request to one coordinator partition.

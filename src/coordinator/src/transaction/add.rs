@@ -34,7 +34,7 @@ impl Transactions {
         let to = transaction.metadata.with_partitions(&add.partitions, client_version, step.now.wall);
         let held = transaction.charge.bytes();
         let more = Transaction::bytes(&id, Some(&to)).saturating_sub(held);
-        if self.budget.admit(Claim::Growth(held), more).is_err() {
+        if self.budget.admit_for(transaction.charge.account(), Claim::Update(held), more).is_err() {
             return step.answer(Answer::Added(add.all(ErrorCode::CoordinatorNotAvailable)));
         }
         self.transit(&id, to, After::Added(step.token, add), step);

@@ -26,14 +26,20 @@ impl Transactions {
         }
         let timeout_ms = if request.enable_2pc { TIMEOUT_NEVER_MS } else { request.timeout_ms };
         let id = request.transactional_id.clone();
+        let account = request.user.as_ref().and_then(|user| self.budget.account(user));
         if !self.by_id.contains_key(&id) {
             let bytes = Transaction::bytes(&id, None);
-            if self.by_id.len() >= self.numbers.ids_max || self.budget.admit(Claim::New, bytes).is_err() {
+            if self.by_id.len() >= self.numbers.ids_max
+                || self.budget.admit_for(account.as_ref(), Claim::New, bytes).is_err()
+            {
                 return step.answer(Answer::Producer(Err(ErrorCode::CoordinatorNotAvailable)));
             }
             let Some(producer) = self.spare.take() else { return self.wait_for_id(Request::Init(request), step) };
             let metadata = Metadata::new(producer, timeout_ms, step.now.wall);
             self.by_id.insert(id.clone(), Transaction::new(&id, metadata, &self.budget, step.now));
+        }
+        if let Some(transaction) = self.by_id.get_mut(&id) {
+            transaction.charge.attribute(account.as_ref());
         }
         match self.course(&request, timeout_ms, step) {
             Ok(Course::Begin(to)) => self.transit(&id, to, After::Begun(step.token), step),

@@ -1,6 +1,7 @@
 //! What the transaction coordinator is asked, what it answers, and what it wants done outside its log.
 
 use super::list::Filter;
+use corelog_base::state_budget::User;
 use corelog_base::{ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
 use corelog_protocol::Str;
 use corelog_protocol::messages::describe_transactions_response::TransactionState as Described;
@@ -22,6 +23,8 @@ pub struct Init {
     pub enable_2pc: bool,
     /// A prepared transaction is to be kept (KIP-939).
     pub keep_prepared: bool,
+    /// Who is charged for the id.
+    pub user: Option<User>,
 }
 
 /// Why partitions are named.

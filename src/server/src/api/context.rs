@@ -10,6 +10,7 @@ use crate::shard::fetch_session::ImplicitSession;
 use crate::shard::replication::{FollowerPipeline, FollowerSession};
 use corelog_base::logging::REQUEST;
 use corelog_base::request_budget::MemoryAccount;
+use corelog_base::state_budget::User;
 use corelog_base::{BrokerId, ErrorCode, Now};
 use corelog_config::SecurityProtocol;
 use corelog_protocol::{ApiKey, Message, Str};
@@ -220,6 +221,15 @@ impl RequestContext {
             ))
         });
         endpoints.collect()
+    }
+
+    /// Who is charged for the state that this request creates.
+    pub fn state_user(&self) -> User {
+        let principal = self.connection.principal.borrow();
+        match principal.is_anonymous() {
+            true => User::Address(self.connection.peer.ip().to_canonical()),
+            false => User::Principal(principal.to_shared()),
+        }
     }
 
     /// The client's id or the empty string, as Kafka logs it.

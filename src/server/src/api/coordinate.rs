@@ -130,6 +130,7 @@ pub fn by_partition<M: Hosted, G: AsRef<str>>(
 /// The client as groups see it.
 pub fn caller(ctx: &RequestContext) -> Caller {
     Caller {
+        user: Some(ctx.state_user()),
         client_id: ctx.client_id().to_string(),
         client_host: java_address(ctx.connection.peer.ip()),
         api_version: ctx.api_version,

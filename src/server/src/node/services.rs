@@ -97,6 +97,7 @@ impl Server {
             held_tombstones: Default::default(),
             has_controller_refused: Default::default(),
             refuses_connections: false.into(),
+            session_renewed: Default::default(),
             request_budget: RequestBudget::new(request_memory),
             endpoints: bind::endpoints(&config.listeners.advertised, &held.listeners),
             identity,
@@ -130,6 +131,7 @@ impl Server {
 
 fn memory_limit(config: &Config, key: &str) -> usize {
     match config.settings.number(key) {
+        0 if key == state_budget::KEY => state_budget::default_limit(limits::part_of_memory(1)),
         0 => limits::part_of_memory(4),
         configured => configured,
     }

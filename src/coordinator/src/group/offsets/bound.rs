@@ -60,7 +60,7 @@ impl Groups {
             if let Some(group) = self.groups.get_mut(&group) {
                 group.commits_in_flight += 1;
             }
-            self.append(records, Then::Commit(Commit { group, entries, _reserved: Default::default() }), step.fx);
+            self.append(records, Then::Commit(Commit { group, entries, reserved: Default::default() }), step.fx);
         }
     }
 }

@@ -24,7 +24,8 @@ impl Groups {
             (&*topic.name, topic.partitions.iter().map(|it| (it.partition_index, it.committed_metadata.as_deref())))
         });
         let checked = self.check_commit(&caller, &request, step);
-        let admission = match checked.and_then(|()| self.admit_commit(&request.group_id, offsets)) {
+        let admission = match checked.and_then(|()| self.admit_commit(&request.group_id, caller.user.as_ref(), offsets))
+        {
             Ok(admission) => admission,
             Err(error) => return step.answer(crate::group::request::commit_error(&request, error)),
         };
@@ -59,7 +60,7 @@ impl Groups {
             return step.answer(response);
         }
         self.count_commit(&group, true);
-        self.append(records, Then::Commit(Commit { group, entries, _reserved: admission.reserved }), step.fx);
+        self.append(records, Then::Commit(Commit { group, entries, reserved: admission.reserved }), step.fx);
         let refused = Request::Commit(caller, request);
         self.answer_after(self.last_append, step.token, response, refused);
     }
@@ -107,6 +108,7 @@ impl Groups {
             committed.record_offset = Offset(record);
             self.offsets.put(Key { group: commit.group.clone(), topic, partition }, committed);
         }
+        self.attribute(&commit.group, commit.reserved.account());
     }
 
     /// A group is not deleted below the commits it has on their way.

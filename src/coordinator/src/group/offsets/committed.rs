@@ -5,7 +5,7 @@ use crate::group::budget::long_id_bytes;
 use crate::group::offsets::open_transactions::OpenTransactions;
 use crate::group::offsets::small_map::SmallMap;
 use corelog_base::footprint::{self, slot, text};
-use corelog_base::state_budget::{Budget, Charge};
+use corelog_base::state_budget::{Account, Budget, Charge};
 use corelog_base::{Now, Offset, TimestampMs, Uuid};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -78,16 +78,18 @@ pub struct Offsets {
     count: usize,
     /// Until each transaction's marker.
     pending: OpenTransactions,
-    /// The memory of each group in `by_group`, and of all groups and topics.
-    bytes_by_group: HashMap<Arc<str>, usize>,
-    bytes: usize,
+    /// The memory of each group in `by_group`.
+    charges: HashMap<Arc<str>, Charge>,
+    /// The memory of `by_topic`.
+    index_bytes: usize,
     budget: Budget,
+    /// For `by_topic` and `pending`, which have no user.
     charge: Charge,
 }
 
 /// The memory of a group's entry in a table of offsets, without its topics.
 pub fn group_bytes(group: &str) -> usize {
-    slot(size_of::<(Arc<str>, GroupOffsets)>()) + slot(size_of::<(Arc<str>, usize)>()) + text(group)
+    slot(size_of::<(Arc<str>, GroupOffsets)>()) + slot(size_of::<(Arc<str>, Charge)>()) + text(group)
 }
 
 /// The memory of a topic's entry in the index, which all groups share.
@@ -135,28 +137,41 @@ pub fn remove(groups: &mut HashMap<Arc<str>, GroupOffsets>, key: &Key) -> Option
 impl Offsets {
     /// Charges the offsets to `budget` from now on.
     pub fn set_budget(&mut self, budget: Budget) {
+        self.charges.values_mut().for_each(|charge| *charge = budget.charge(charge.bytes()));
         (self.budget, self.charge) = (budget, Charge::default());
         self.settle();
     }
 
     /// The memory of a group's committed offsets.
     pub fn bytes(&self, group: &str) -> usize {
-        self.bytes_by_group.get(group).copied().unwrap_or(0)
+        self.charges.get(group).map_or(0, Charge::bytes)
+    }
+
+    /// Who is charged for a group's committed offsets.
+    pub fn account(&self, group: &str) -> Option<&Arc<Account>> {
+        self.charges.get(group)?.account()
+    }
+
+    /// Charges a group's committed offsets to `account`, unless they have a user.
+    pub fn attribute(&mut self, group: &str, account: Option<&Arc<Account>>) {
+        if let Some(charge) = self.charges.get_mut(group) {
+            charge.attribute(account);
+        }
     }
 
     fn resize(&mut self, group: &Arc<str>, change: isize) {
-        let bytes = self.bytes_by_group.entry(group.clone()).or_default();
-        *bytes = bytes.saturating_add_signed(change);
-        if *bytes == 0 {
-            self.bytes_by_group.remove(group);
-            footprint::shrink(&mut self.bytes_by_group);
+        let charge = self.charges.entry(group.clone()).or_default();
+        let bytes = charge.bytes().saturating_add_signed(change);
+        self.budget.set(charge, bytes);
+        if bytes == 0 {
+            self.charges.remove(group);
+            footprint::shrink(&mut self.charges);
         }
-        self.bytes = self.bytes.saturating_add_signed(change);
         self.settle();
     }
 
     fn settle(&mut self) {
-        self.budget.set(&mut self.charge, self.bytes + self.pending.bytes());
+        self.budget.set(&mut self.charge, self.index_bytes + self.pending.bytes());
     }
 
     /// The running totals are those of the tables.
@@ -166,11 +181,13 @@ impl Offsets {
             groups.iter().map(|(id, topics): (&Arc<str>, _)| bytes_of(id, topics)).sum::<usize>()
         };
         let (groups, topics) = (total(&self.by_group), self.topics().map(topic_bytes).sum::<usize>());
-        assert_eq!((self.bytes, self.bytes_by_group.values().sum()), (groups + topics, groups));
+        assert_eq!((self.index_bytes, self.charges.values().map(Charge::bytes).sum()), (topics, groups));
         let indexed =
             self.by_topic.iter().flat_map(|(topic, ids)| ids.keys().map(move |id| self.by_group[id][topic].len()));
         assert_eq!(indexed.sum::<usize>(), self.count);
-        assert_eq!(self.charge.bytes(), self.bytes + 2 * self.pending.by_producer().map(total).sum::<usize>());
+        let names = self.pending.by_producer().flatten().flat_map(|(_, topics)| topics.keys().map(|topic| text(topic)));
+        let pending: usize = self.pending.by_producer().map(total).chain(names).sum();
+        assert_eq!(self.charge.bytes(), topics + 2 * pending);
     }
 
     /// The offsets of a group.
@@ -190,6 +207,12 @@ impl Offsets {
     /// The topics with committed offsets.
     pub fn topics(&self) -> impl Iterator<Item = &str> {
         self.by_topic.keys().map(|topic| &**topic)
+    }
+
+    /// The committed offsets of `topic` by group, from group `first` on.
+    pub fn of_topic(&self, topic: &str, first: Option<&Arc<str>>) -> impl Iterator<Item = (&Arc<str>, &TopicOffsets)> {
+        let groups = self.by_topic.get(topic).map(|groups| groups.iter_from(first)).into_iter().flatten();
+        groups.filter_map(move |(group, ())| Some((group, self.partitions(group, topic)?)))
     }
 
     /// True if any group has a committed offset of `topic`.
@@ -218,7 +241,7 @@ impl Offsets {
         let topic = entry.key().clone();
         let groups = entry.or_default();
         if groups.is_empty() {
-            self.bytes += topic_bytes(&topic);
+            self.index_bytes += topic_bytes(&topic);
         }
         groups.insert(group.clone(), ());
         Key { group, topic, partition: key.partition }
@@ -229,7 +252,7 @@ impl Offsets {
         groups.remove(&key.group);
         if groups.is_empty() {
             self.by_topic.remove(&key.topic);
-            self.bytes -= topic_bytes(&key.topic);
+            self.index_bytes -= topic_bytes(&key.topic);
         }
     }
 
@@ -258,11 +281,15 @@ impl Offsets {
     }
 
     /// `producer_id`'s transaction has ended. Of a committed one, offsets count that are not older
-    /// in the log than what stands there.
-    pub fn end_transaction(&mut self, producer_id: i64, committed: bool) {
+    /// in the log than what stands there. Returns the groups that got their first offsets, in any order.
+    pub fn end_transaction(&mut self, producer_id: i64, committed: bool) -> Vec<Arc<str>> {
+        let mut new_groups = Vec::new();
         let ended = self.pending.end(producer_id);
         self.settle();
         for (group, topics) in ended.into_iter().filter(|_| committed) {
+            if !self.by_group.contains_key(&group) {
+                new_groups.push(group.clone());
+            }
             for (topic, partitions) in &topics {
                 for (&partition, value) in partitions {
                     let standing = self.get(&group, topic, partition);
@@ -272,6 +299,7 @@ impl Offsets {
                 }
             }
         }
+        new_groups
     }
 
     /// True when an open transaction may change this offset.
@@ -360,7 +388,8 @@ mod tests {
         for (topics, partitions) in [(1, 1), (20, 1), (100, 1), (20, 2), (3, 12), (3, 33), (1, 200)] {
             let offsets = filled(40, topics, partitions);
             let names = 40 * group_bytes("g0") + topics * topic_bytes("t0");
-            assert_eq!(offsets.charge.bytes() - names, 220 * offsets.len());
+            let charged: usize = offsets.charges.values().chain([&offsets.charge]).map(Charge::bytes).sum();
+            assert_eq!(charged - names, 220 * offsets.len());
             let groups = offsets
                 .by_group
                 .values()

@@ -3,6 +3,7 @@
 
 use crate::group::offsets::committed::{GroupOffsets, Key, OffsetAndMetadata, bytes_of, put, remove};
 use crate::group::offsets::small_map::SmallMap;
+use corelog_base::footprint::text;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -18,6 +19,11 @@ pub struct OpenTransactions {
     bytes: usize,
 }
 
+/// The memory of the name of `key`'s topic, unless `groups` has it. Transactions do not share names.
+fn absent_name_bytes(groups: &HashMap<Arc<str>, GroupOffsets>, key: &Key) -> usize {
+    groups.get(&key.group).and_then(|topics| topics.get(&key.topic)).map_or(text(&key.topic), |_| 0)
+}
+
 impl OpenTransactions {
     /// The memory of both maps, which are of about the same size.
     pub fn bytes(&self) -> usize {
@@ -28,7 +34,9 @@ impl OpenTransactions {
     pub fn put(&mut self, producer_id: i64, key: Key, value: OffsetAndMetadata) {
         let topics = self.holders.entry(key.group.clone()).or_default();
         topics.entry(key.topic.clone()).or_default().update(&key.partition, |ids| ids.insert(producer_id, ()));
-        let (_, grown) = put(self.by_producer.entry(producer_id).or_default(), &key, value);
+        let groups = self.by_producer.entry(producer_id).or_default();
+        self.bytes += absent_name_bytes(groups, &key);
+        let (_, grown) = put(groups, &key, value);
         self.bytes = self.bytes.saturating_add_signed(grown);
     }
 
@@ -45,7 +53,7 @@ impl OpenTransactions {
         }
         for producer in producers.keys() {
             let Some(groups) = self.by_producer.get_mut(producer) else { continue };
-            self.bytes -= remove(groups, key).unwrap_or(0);
+            self.bytes -= remove(groups, key).map_or(0, |freed| freed + absent_name_bytes(groups, key));
             if groups.is_empty() {
                 self.by_producer.remove(producer);
             }
@@ -58,6 +66,7 @@ impl OpenTransactions {
         for (group, topics) in &ended {
             self.bytes -= bytes_of(group, topics);
             for (topic, partitions) in topics {
+                self.bytes -= text(topic);
                 partitions.keys().for_each(|partition| self.let_go(producer_id, group, topic, *partition));
             }
         }
@@ -145,6 +154,22 @@ mod tests {
         assert!(open.end(2).is_empty(), "it ends once");
         assert_eq!(open.end(1)["g"]["t"][&0].offset, 5);
         assert!(!open.hold("g", "t", 0) && open.len() == 0 && open.by_producer().next().is_none());
+    }
+
+    #[test]
+    fn the_name_of_a_topic_is_charged_until_its_last_offset_is_gone() {
+        let [short, long] = [1, 241].map(|length| {
+            let mut open = OpenTransactions::default();
+            let keys = [0, 1].map(|partition| Key { topic: "t".repeat(length).into(), ..key("g", partition) });
+            keys.iter().for_each(|key| open.put(1, key.clone(), at(5)));
+            let bytes = open.bytes();
+            open.put(2, keys[0].clone(), at(5));
+            open.end(2);
+            keys.iter().for_each(|key| open.remove(key));
+            assert_eq!(open.bytes(), 0);
+            bytes
+        });
+        assert_eq!(long - short, 2 * 240);
     }
 
     #[test]

@@ -32,7 +32,7 @@ impl Groups {
             let bytes = |(topic, _, value): &Entry| group.len() + topic.len() + value.metadata.len();
             for entries in appends_of(&entries, |entry| bytes(entry) + RECORD_OVERHEAD_BYTES) {
                 let record = |(topic, partition, value): &Entry| records::offset(&group, topic, *partition, value);
-                let commit = Commit { group: group.clone(), entries: entries.to_vec(), _reserved: Default::default() };
+                let commit = Commit { group: group.clone(), entries: entries.to_vec(), reserved: Default::default() };
                 self.count_commit(&group, true);
                 self.append(entries.iter().map(record).collect(), Then::Commit(commit), step.fx);
             }

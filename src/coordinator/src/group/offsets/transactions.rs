@@ -29,11 +29,13 @@ impl Groups {
         let offsets = request.topics.iter().map(|topic| {
             (&*topic.name, topic.partitions.iter().map(|it| (it.partition_index, it.committed_metadata.as_deref())))
         });
-        let admission =
-            match self.check_txn_commit(&request).and_then(|()| self.admit_commit(&request.group_id, offsets)) {
-                Ok(admission) => admission,
-                Err(error) => return step.answer(txn_commit_error(&request, error)),
-            };
+        let admission = match self
+            .check_txn_commit(&request)
+            .and_then(|()| self.admit_commit(&request.group_id, caller.user.as_ref(), offsets))
+        {
+            Ok(admission) => admission,
+            Err(error) => return step.answer(txn_commit_error(&request, error)),
+        };
         let group: Arc<str> = Arc::from(&*request.group_id);
         let mut response = txn_commit_error(&request, ErrorCode::None);
         let (mut records, mut entries) = (Vec::new(), Vec::new());
@@ -56,7 +58,7 @@ impl Groups {
         self.count_commit(&group, true);
         let producer = ProducerId(request.producer_id);
         let batch = Batch::Transactional(producer, ProducerEpoch(request.producer_epoch), sure);
-        let commit = Commit { group, entries, _reserved: admission.reserved };
+        let commit = Commit { group, entries, reserved: admission.reserved };
         self.append_as(batch, records, Then::Pending(producer, commit), step.fx);
         let refused = Request::TxnCommit(caller, request, sure);
         self.answer_after(self.last_append, step.token, response, refused);
@@ -100,6 +102,7 @@ impl Groups {
             pending.record_offset = Offset(record);
             self.offsets.put_pending(producer.0, Key { group: commit.group.clone(), topic, partition }, pending);
         }
+        self.attribute(&commit.group, commit.reserved.account());
     }
 
     /// Writes the marker behind all that was asked before.
@@ -116,7 +119,9 @@ impl Groups {
         step: &mut Step,
     ) {
         if outcome.is_ok() {
-            self.offsets.end_transaction(end.producer.0, end.marker.commit);
+            for group in self.offsets.end_transaction(end.producer.0, end.marker.commit) {
+                self.attribute(&group, self.account(&group, None).as_ref());
+            }
         }
         step.fx.answer(token, outcome.map_or_else(append_error, |()| ErrorCode::None));
     }

@@ -1,10 +1,10 @@
 //! Classic groups and offsets against the state budget.
 
 use super::harness::*;
-use crate::group::Request;
+use crate::group::{Caller, Request};
 use crate::machine::Machine;
 use corelog_base::ErrorCode::{self, *};
-use corelog_base::state_budget::{Budget, Charge, StateBudget, StateKind};
+use corelog_base::state_budget::{Budget, Charge, StateBudget, StateKind, User};
 use corelog_protocol::messages::extended::delete_groups_response::DeletableGroupResult;
 use corelog_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use corelog_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
@@ -34,6 +34,14 @@ impl World {
         errors
     }
 
+    fn commit_as(&mut self, user: &str, group: &str, metadata: &str) -> bool {
+        let mut request = Self::commit_request("", -1, 1);
+        request.group_id = group.into();
+        request.topics[0].partitions[0].committed_metadata = Some(metadata.into());
+        let token = self.ask(Request::Commit(caller(user), request));
+        self.committed(token) == Some(0)
+    }
+
     fn delete_groups(&mut self, groups: &[String]) -> Vec<ErrorCode> {
         let results: Vec<DeletableGroupResult> = self.now(Request::Delete(groups.iter().map(Into::into).collect()));
         results.iter().map(|result| ErrorCode::from_wire(result.error_code)).collect()
@@ -45,9 +53,13 @@ impl World {
     }
 }
 
-/// Uses up what is left of `budget`.
+/// Uses up what is left of `budget`, and what updates may overdraw.
 pub fn fill(budget: &Budget) -> Charge {
-    budget.charge(budget.limit() - budget.used())
+    budget.charge(2 * budget.limit())
+}
+
+fn caller(user: &str) -> Caller {
+    Caller { api_version: 3, user: Some(User::Principal(user.into())), ..Default::default() }
 }
 
 fn with_metadata(member: &str, bytes: usize) -> JoinGroupRequest {
@@ -82,9 +94,9 @@ fn commits_that_wait_for_the_log_are_charged() {
     let mut w = world();
     let budget = w.limit(1 << 20, StateKind::Offsets);
     w.commits_at_once = false;
-    let refused = (0..10).filter(|n| w.commit_to(&format!("g{n}"), 0..200) == [CoordinatorNotAvailable]).count();
+    let refused = (0..25).filter(|n| w.commit_to(&format!("g{n}"), 0..200) == [CoordinatorNotAvailable]).count();
     assert!(refused >= 5 && budget.used() <= budget.limit());
-    (0..10).for_each(|_| w.append_ends(true));
+    (0..25).for_each(|_| w.append_ends(true));
     assert_eq!(budget.used(), 0);
 }
 
@@ -174,4 +186,41 @@ fn the_topics_of_a_very_large_subscription_count_as_unknown() {
         w.pass(3_000);
         assert_eq!(w.groups.groups["g"].is_subscribed("other"), !is_known);
     }
+}
+
+#[test]
+fn a_user_with_too_many_groups_updates_them_and_leaves_room_for_others() {
+    let mut w = world();
+    let budget = w.limit(200_000, StateKind::Offsets);
+    assert!((0..500).any(|n| !w.commit_as("a", &n.to_string(), "")));
+    let token = w.ask(Request::Join(caller("a"), join_request("")));
+    assert_eq!(w.joins(token).map(|answer| answer.error_code), Some(CoordinatorNotAvailable.code()));
+    w.ask(Request::Join(caller("b"), join_request("")));
+    let account = budget.account(&User::Principal("b".into())).unwrap();
+    assert!(account.bytes() > 0 && account.bytes() == w.groups.charged("g"));
+    assert!(w.commit_as("b", "other", ""));
+    let _full = budget.charge(budget.limit() - budget.used());
+    assert!(w.commit_as("a", "0", &"m".repeat(1_000)));
+}
+
+#[test]
+fn a_loaded_group_is_charged_to_the_first_user_who_adds_to_it() {
+    let mut w = world();
+    w.commit_to("g", 1..100);
+    w.restart();
+    let account = w.limit(1 << 20, StateKind::Offsets).account(&User::Principal("a".into())).unwrap();
+    assert!(w.commit_as("a", "g", "") && w.commit_as("b", "g", "longer metadata"));
+    assert_eq!(account.bytes(), w.groups.charged("g") + w.groups.offsets.bytes("g"));
+    w.delete_groups(&["g".into()]);
+    assert_eq!(account.bytes(), 0);
+}
+
+#[test]
+fn a_known_member_can_overdraw_the_budget() {
+    let mut w = world();
+    let budget = w.limit(1 << 20, StateKind::Groups);
+    let ids = w.three_stable();
+    let _full = budget.charge(budget.limit() - budget.used());
+    assert_eq!(w.join_error(join_request("")), Some(CoordinatorNotAvailable));
+    assert_eq!(w.join_error(with_metadata(&ids[1], 1_000)), Option::None);
 }

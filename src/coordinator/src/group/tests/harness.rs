@@ -225,8 +225,13 @@ impl World {
     }
 
     pub fn join_v(&mut self, version: i16, request: JoinGroupRequest) -> Token {
-        let caller =
-            Caller { client_id: "c".into(), client_host: "/127.0.0.1".into(), requester: None, api_version: version };
+        let caller = Caller {
+            client_id: "c".into(),
+            client_host: "/127.0.0.1".into(),
+            requester: None,
+            user: None,
+            api_version: version,
+        };
         self.ask(Request::Join(caller, request))
     }
 

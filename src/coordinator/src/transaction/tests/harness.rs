@@ -63,6 +63,7 @@ pub fn init_of(id: &str) -> Init {
         expected: None,
         enable_2pc: false,
         keep_prepared: false,
+        user: None,
     }
 }
 

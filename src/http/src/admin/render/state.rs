@@ -13,7 +13,7 @@ pub fn write(budget: &StateBudget, out: &mut Text) {
     };
     let help = "Estimated memory of the state that clients created.";
     family("corelog_state_used_bytes", Kind::Gauge, help, |it| it.used() as u64);
-    let help = "The share of corelog.state.max.bytes for this kind of state.";
+    let help = "The part of corelog.state.max.bytes that this kind of state can use beside the other kinds.";
     family("corelog_state_limit_bytes", Kind::Gauge, help, |it| it.limit() as u64);
     let help = "Times that new state was refused for lack of memory.";
     family("corelog_state_refusals_total", Kind::Counter, help, Budget::refusals);

@@ -54,6 +54,7 @@ async fn transactional(
         expected,
         enable_2pc: request.enable2_pc,
         keep_prepared: request.keep_prepared_txn,
+        user: Some(ctx.state_user()),
     };
     ask_producer(ctx, id, Request::Init(init)).await
 }

@@ -107,7 +107,13 @@ pub fn told(answer: ConsumerGroupHeartbeatResponse) -> Told {
 
 impl World {
     pub fn ask_beat_v(&mut self, api_version: i16, request: ConsumerGroupHeartbeatRequest) -> Token {
-        let caller = Caller { client_id: "c".into(), client_host: "/127.0.0.1".into(), requester: None, api_version };
+        let caller = Caller {
+            client_id: "c".into(),
+            client_host: "/127.0.0.1".into(),
+            requester: None,
+            user: None,
+            api_version,
+        };
         self.ask(Request::ConsumerHeartbeat(caller, request))
     }
 

@@ -162,8 +162,13 @@ pub type Member = (String, i32, Has);
 
 impl World {
     pub fn ask_streams(&mut self, request: StreamsGroupHeartbeatRequest) -> Token {
-        let caller =
-            Caller { client_id: "c".into(), client_host: "/127.0.0.1".into(), requester: None, api_version: 0 };
+        let caller = Caller {
+            client_id: "c".into(),
+            client_host: "/127.0.0.1".into(),
+            requester: None,
+            user: None,
+            api_version: 0,
+        };
         self.ask(Request::StreamsHeartbeat(caller, request))
     }
 
