@@ -8,7 +8,7 @@
 use super::machine::{Append, AppendId, Subject};
 use super::outbox::{self, How, Outcome, Packed};
 use corelog_base::ErrorCode;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 
 /// What an append fails with that was decided on one that failed, or stood between the two: clients come again.
 const NOT_WRITTEN: ErrorCode = ErrorCode::CoordinatorNotAvailable;
@@ -69,7 +69,7 @@ impl Pipeline {
         let told = done.parts.iter().map(|(id, delta)| (*id, outcome.map(|base| base.plus(*delta))));
         if let Some(kept) = &mut self.kept {
             kept.extend(told);
-        } else if outcome.is_err() && self.waiting.iter().any(|append| shares(append, &done.about)) {
+        } else if outcome.is_err() && any_is_about(&self.waiting, &done.about) {
             self.kept = Some(told.collect());
         } else {
             return told.collect();
@@ -83,8 +83,9 @@ impl Pipeline {
     }
 }
 
-fn shares(append: &Append, about: &[Subject]) -> bool {
-    append.about.iter().any(|subject| about.contains(subject))
+fn any_is_about(appends: &VecDeque<Append>, subjects: &[Subject]) -> bool {
+    let subjects: HashSet<_> = subjects.iter().collect();
+    appends.iter().flat_map(|append| &append.about).any(|subject| subjects.contains(subject))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use crate::group::classic::member::Member;
 use crate::group::classic::state::State;
 use crate::group::offsets::committed::Key;
 use corelog_base::java_hash::listing_order;
-use corelog_base::{ErrorCode, Uuid, footprint};
+use corelog_base::{ErrorCode, footprint};
 use corelog_protocol::Str;
 use corelog_protocol::messages::ListGroupsRequest;
 use corelog_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
@@ -27,15 +27,14 @@ const NOT_FOUND_FROM: i16 = 6;
 
 impl Groups {
     pub(super) fn list(&self, request: &ListGroupsRequest) -> Vec<ListedGroup> {
-        let states: Vec<String> = request.states_filter.iter().map(|s| s.trim().to_lowercase()).collect();
-        let types = &request.types_filter;
-        let of_type = |kind: &str| types.is_empty() || types.iter().any(|t| t.trim().eq_ignore_ascii_case(kind));
+        let states: BTreeSet<String> = request.states_filter.iter().map(|s| s.trim().to_lowercase()).collect();
+        let types: BTreeSet<String> = request.types_filter.iter().map(|t| t.trim().to_ascii_lowercase()).collect();
+        let of_type = |kind: &str| types.is_empty() || types.contains(kind);
         let listed = |id: &str, protocol_type: &str, state: &'static str, kind: &'static str| {
             let name = state.to_lowercase();
             // Kafka knows NotReady by another name here.
             let also = (state == "NotReady").then_some("not_ready");
-            let is_in = |state: &String| *state == name || Some(state.as_str()) == also;
-            let wanted = states.is_empty() || states.iter().any(is_in);
+            let wanted = states.is_empty() || states.contains(&name) || also.is_some_and(|it| states.contains(it));
             wanted.then(|| ListedGroup {
                 group_id: str_of(id),
                 protocol_type: str_of(protocol_type),
@@ -90,11 +89,13 @@ impl Groups {
         let next = self.next_append();
         // Tombstones in `records`, and in all.
         let (mut bytes, mut total_bytes) = (0, 0);
+        let ids: BTreeSet<&str> = groups.iter().map(|id| &**id).collect();
+        let in_flight = self.commits_in_flight(|id| ids.contains(id));
         for id in &groups {
             // The client retries the groups that are left.
             let is_enough = total_bytes > DELETED_BYTES_MAX;
             let outcome = if is_enough { Err(ErrorCode::CoordinatorNotAvailable) } else { self.deletable(id) };
-            let keys = outcome.as_ref().map(|id| self.all_keys(id)).unwrap_or_default();
+            let keys = outcome.as_ref().map(|id| self.all_keys(id, &in_flight)).unwrap_or_default();
             let own_bytes = keys.iter().map(tombstone_bytes).sum::<usize>() + id.len() + TOMBSTONE_OVERHEAD_BYTES;
             total_bytes += if outcome.is_ok() { own_bytes } else { 0 };
             if let Ok(id) = &outcome
@@ -169,10 +170,11 @@ impl Groups {
     }
 
     /// Committed, about to be committed, and in open transactions.
-    pub(super) fn all_keys(&self, group: &Arc<str>) -> Vec<Key> {
+    fn all_keys(&self, group: &Arc<str>, in_flight: &BTreeSet<Key>) -> Vec<Key> {
         let topics = self.offsets.group(group).into_iter().flatten();
         let committed = topics.flat_map(|(topic, p)| p.keys().map(move |&i| (topic.clone(), i)));
-        let pending = self.offsets.pending_keys(group).into_iter().chain(self.commits_in_flight(group));
+        let own = in_flight.range(Key::new(group, &Arc::default(), i32::MIN)..).take_while(|key| key.group == *group);
+        let pending = self.offsets.pending_keys(group).into_iter().chain(own.cloned());
         let all: BTreeSet<(Arc<str>, i32)> = committed.chain(pending.map(|k| (k.topic, k.partition))).collect();
         all.into_iter().map(|(topic, partition)| Key { group: group.clone(), topic, partition }).collect()
     }
@@ -207,18 +209,6 @@ impl Groups {
             self.groups.remove(&id);
         }
         footprint::shrink(&mut self.groups);
-    }
-
-    /// These topics are gone, and the offsets in them with them.
-    pub fn topics_deleted(&mut self, topics: &[(String, Uuid)], step: &mut Step) {
-        let gone: BTreeSet<(&str, Uuid)> = topics.iter().map(|(name, id)| (name.as_str(), *id)).collect();
-        let names: BTreeSet<&str> = gone.iter().map(|(name, _)| *name).collect();
-        let keys = self.offsets.keys_of_topics(names.iter().copied(), |name, id| match id.is_zero() {
-            true => names.contains(name),
-            false => gone.contains(&(name, id)),
-        });
-        self.remove_offsets(keys, step);
-        self.share_topics_deleted(&topics.iter().map(|(_, id)| *id).collect(), step);
     }
 
     /// After loading: a topic may have been deleted while no coordinator was there to remove its offsets.

@@ -26,6 +26,8 @@ pub enum Timer {
     StreamsStart(Arc<str>),
     /// Offsets are to be looked over for expiry.
     Expiry,
+    /// More offsets of deleted topics need tombstones.
+    DeletedTopics,
 }
 
 /// The deadlines of one coordinator.

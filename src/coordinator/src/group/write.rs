@@ -215,6 +215,10 @@ impl Groups {
 
     /// Takes back a failed write and, before it, all that the group has on its way since.
     fn take_back(&mut self, id: &Arc<str>, undo: Vec<Undo>, is_new: bool, now: Now) {
+        if undo.is_empty() && !is_new {
+            // Already undone with an earlier write, which also restarted the timers of all members.
+            return;
+        }
         let later = self.in_flight.iter_mut().rev().filter_map(|(_, then)| match then {
             Then::Group(write) if write.group == *id => match &mut write.done {
                 Done::Entries(undo, _) => Some(std::mem::take(undo)),

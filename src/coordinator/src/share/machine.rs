@@ -32,6 +32,8 @@ impl Machine for ShareStates {
             last_append: AppendId(0),
             upkeep_at: None,
             cold: Default::default(),
+            deleted: Default::default(),
+            delete_at: None,
             pruned: Offset(0),
             last_snapshot: None,
             budget: Budget::default(),
@@ -114,11 +116,11 @@ impl Machine for ShareStates {
     }
 
     fn on_timer(&mut self, step: &mut Step) {
-        self.upkeep(step);
+        if self.delete_at.is_some() { self.delete_next(step) } else { self.upkeep(step) }
     }
 
     fn next_deadline(&self) -> Option<Instant> {
-        self.upkeep_at
+        self.delete_at.or(self.upkeep_at)
     }
 
     fn on_append(&mut self, id: AppendId, outcome: Result<Offset, ErrorCode>, step: &mut Step) {
@@ -132,7 +134,9 @@ impl Machine for ShareStates {
                 }
                 Err(_) => {
                     let later = self.in_flight.iter().filter(|later| later.key == done.key);
-                    entry.fail(later.map(|later| &later.change));
+                    // Stop at its last write: thousands of appends can fail together.
+                    let count = entry.in_flight.saturating_sub(1) as usize;
+                    entry.fail(later.take(count).map(|later| &later.change));
                     if entry.is_gone() {
                         self.entries.remove(&done.key);
                     }
@@ -161,13 +165,8 @@ impl Machine for ShareStates {
 
     fn topics_deleted(&mut self, topics: &[(String, Uuid)], step: &mut Step) {
         let gone: BTreeSet<Uuid> = topics.iter().map(|(_, id)| *id).collect();
-        let keys: BTreeSet<Key> = self.entries.keys().filter(|key| gone.contains(&key.topic_id)).cloned().collect();
-        for key in keys {
-            if self.tail(&key).is_some() {
-                self.write(key, Change::Delete, None, step.fx);
-                self.plan_upkeep(step.now.mono);
-            }
-        }
+        self.deleted.extend(self.entries.keys().filter(|key| gone.contains(&key.topic_id)).cloned());
+        self.delete_next(step);
     }
 
     fn refuse(_: &Request, error: ErrorCode) -> Answer {
@@ -184,7 +183,7 @@ impl Machine for ShareStates {
 }
 
 impl ShareStates {
-    fn tail(&self, key: &Key) -> Option<&ShareState> {
+    pub(super) fn tail(&self, key: &Key) -> Option<&ShareState> {
         self.entries.get(key)?.tail.as_ref()
     }
 

@@ -54,6 +54,9 @@ pub struct ShareStates {
     upkeep_at: Option<Instant>,
     /// States that later steps of this upkeep copy, in an order that is the same in every run.
     cold: BinaryHeap<Key>,
+    /// States of deleted topics that need a tombstone, and when the next ones are written.
+    deleted: BinaryHeap<Key>,
+    delete_at: Option<Instant>,
     /// Everything before was asked to be deleted.
     pruned: Offset,
     /// Where the newest snapshots or tombstones stand.

@@ -10,6 +10,7 @@ use std::time::Duration;
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(300);
 /// Snapshots that one step writes.
 pub(super) const SNAPSHOTS_PER_STEP: usize = 100;
+const TOMBSTONES_PER_STEP: usize = 100;
 
 /// What the shell is to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +39,21 @@ impl ShareStates {
             self.pruned = useless;
             step.fx.work.push(Work::DeleteBefore(useless));
         }
+    }
+
+    /// Writes the next tombstones for states of deleted topics.
+    pub(super) fn delete_next(&mut self, step: &mut Step) {
+        for _ in 0..TOMBSTONES_PER_STEP {
+            let Some(key) = self.deleted.pop() else {
+                (self.deleted, self.delete_at) = Default::default();
+                return;
+            };
+            if self.tail(&key).is_some() {
+                self.write(key, Change::Delete, None, step.fx);
+                self.plan_upkeep(step.now.mono);
+            }
+        }
+        self.delete_at = Some(step.now.mono);
     }
 
     /// Everything before the oldest snapshot that still counts.

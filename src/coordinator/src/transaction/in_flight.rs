@@ -195,10 +195,9 @@ impl Transactions {
     pub(super) fn refuse_late(&mut self, token: Token, error: ErrorCode, fx: &mut super::Effects) {
         for (_, then) in &mut self.in_flight {
             let Then::Transit(transit) = then else { continue };
-            let answer = transit.after.refuse(error);
             if let Some(waiting) = transit.after.token().filter(|waiting| **waiting == token) {
                 *waiting = Token(0);
-                return fx.answer(token, answer);
+                return fx.answer(token, transit.after.refuse(error));
             }
         }
         if let Some(at) = self.waiting_for_ids.iter().position(|(waiting, _)| *waiting == token) {

@@ -12,7 +12,7 @@ use super::regex;
 use super::target::next_target;
 use crate::group::config::ConsumerConfig;
 use crate::group::refresh::Refresh;
-use corelog_base::{ErrorCode, Now};
+use corelog_base::{ErrorCode, Instant, Now};
 use corelog_metadata::MetadataImage;
 use std::collections::{BTreeMap, HashSet};
 use std::rc::Rc;
@@ -71,6 +71,8 @@ pub struct Plan {
     pub epoch: i32,
     /// The member's own assignment has changed: it may have to give up something, or no longer.
     pub stepped: bool,
+    /// When to retry a target that exceeded a limit.
+    pub grow_at: Instant,
     /// The member asks for other topics than before.
     changed: bool,
 }
@@ -93,8 +95,16 @@ impl Plan {
         updated: ConsumerMember,
     ) -> Result<Self, Refusal> {
         let epoch = ground.group.epoch.epoch;
-        let mut plan =
-            Self { entries, member: updated, refresh: None, resolve: false, epoch, stepped: false, changed: false };
+        let mut plan = Self {
+            entries,
+            member: updated,
+            refresh: None,
+            resolve: false,
+            epoch,
+            stepped: false,
+            grow_at: ground.group.grow_at,
+            changed: false,
+        };
         let names_changed = plan.take_subscription(member);
         let regex = plan.take_regex(ground, member)?;
         let (group, default) = (ground.group, ground.config.default_assignor());
@@ -158,7 +168,7 @@ impl Plan {
         if refreshed.is_some_and(|age_ms| age_ms <= REGEX_REFRESH_MS_MIN) {
             return false;
         }
-        let patterns = group.subscriptions_with(before, &self.member).patterns.len();
+        let patterns = group.pattern_count_with(before, &self.member);
         let version = group.resolved.values().map(|r| r.version).min().unwrap_or(0);
         let due = is_new
             || patterns != group.resolved.len()

@@ -18,6 +18,7 @@ use crate::group::write::{After, Before};
 use crate::group::{Groups, records};
 use bytes::Bytes;
 use corelog_base::{ErrorCode, Now};
+use std::collections::HashSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -193,7 +194,8 @@ impl Groups {
     /// The group without `leaving` is a classic one from now on, and rebalances.
     pub(super) fn downgrade(&mut self, id: &Arc<str>, leaving: &[Rc<ConsumerMember>], step: &mut Step) {
         let Some(group) = self.consumers.remove(id) else { return };
-        let stays = |member: &&Rc<ConsumerMember>| !leaving.iter().any(|gone| gone.id == member.id);
+        let gone: HashSet<_> = leaving.iter().map(|member| &member.id).collect();
+        let stays = |member: &&Rc<ConsumerMember>| !gone.contains(&member.id);
         let members: Vec<Rc<ConsumerMember>> = group.members().filter(stays).cloned().collect();
         let targets: Vec<_> = members.iter().map(|member| group.target_of(&member.id).cloned()).collect();
         let ends = group.end();

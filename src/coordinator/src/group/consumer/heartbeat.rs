@@ -8,11 +8,11 @@ use super::leave::end_of;
 use super::member::{ConsumerMember, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use super::partitions::{self, Owned, Partitions};
 use super::{ConsumerGroup, TopicHashes};
-use crate::group::Groups;
 use crate::group::budget::check_subscription;
 use crate::group::effects::Step;
 use crate::group::fencing::wrong_epoch_message;
 use crate::group::request::{Answer, Caller, Request};
+use crate::group::{GROWTH_RETRY_MS, Groups};
 use corelog_base::{ErrorCode, Uuid};
 use corelog_metadata::{ConfigMap, ResourceType};
 use corelog_protocol::Str;
@@ -211,6 +211,9 @@ impl Groups {
         joins: bool,
     ) -> Result<(i32, Rc<Partitions>), Refusal> {
         self.admit_entries(ground.group, &plan.entries)?;
+        if !joins && ground.now.mono < plan.grow_at {
+            return Ok(plan.standing_target(ground));
+        }
         let own = plan.entries.len();
         let admit = |target, entries: &[Entry]| match entries.len() > own {
             true => self.admit_entries(ground.group, entries).map(|()| target),
@@ -219,6 +222,7 @@ impl Groups {
         match plan.retarget(ground, before).and_then(|target| admit(target, &plan.entries)) {
             Err(_) if !joins => {
                 plan.entries.truncate(own);
+                plan.grow_at = ground.now.mono.plus_ms(GROWTH_RETRY_MS);
                 Ok(plan.standing_target(ground))
             }
             outcome => outcome,
@@ -281,10 +285,9 @@ impl Groups {
     ) {
         let (member_id, stepped, resolve, refresh) = (plan.member.id.clone(), plan.stepped, plan.resolve, plan.refresh);
         self.take_base(id, base, plan.entries, step);
-        if let Some(group) = self.consumers.get_mut(id)
-            && refresh.is_some()
-        {
-            group.refresh = refresh;
+        if let Some(group) = self.consumers.get_mut(id) {
+            group.refresh = refresh.or(group.refresh);
+            group.grow_at = plan.grow_at;
         }
         if let Some(replaced) = replaced.filter(|replaced| *replaced != member_id) {
             self.cancel_member(id, &replaced);

@@ -10,6 +10,7 @@ use crate::group::Groups;
 use crate::group::effects::Step;
 use corelog_base::ErrorCode;
 use corelog_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -123,7 +124,11 @@ impl ConsumerGroup {
 
     /// Patterns that only `members` have.
     fn regexes_without(&self, members: &[Rc<ConsumerMember>]) -> Vec<Arc<str>> {
-        let having = |regex: &Arc<str>| members.iter().filter(|member| member.regex == *regex).count();
-        self.patterns.iter().filter(|(regex, count)| having(regex) == **count).map(|(regex, _)| regex.clone()).collect()
+        let mut leaving = BTreeMap::new();
+        for regex in members.iter().filter_map(|member| member.regex()) {
+            super::subscription::count(&mut leaving, regex, true);
+        }
+        leaving.retain(|regex, count| self.patterns.get(regex) == Some(count));
+        leaving.into_keys().collect()
     }
 }

@@ -43,7 +43,7 @@ pub use subscription::{Count, SubscriptionType};
 use crate::group::refresh::Refresh;
 use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::Charge;
-use corelog_base::{Now, Uuid, footprint};
+use corelog_base::{Instant, Now, Uuid, footprint};
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -94,6 +94,8 @@ pub struct ConsumerGroup {
     /// Who holds a partition, told by its member's epoch.
     partition_epochs: HashMap<Uuid, HashMap<i32, i32>>,
     pub(super) refresh: Option<Refresh>,
+    /// When to retry a target that exceeded a limit.
+    grow_at: Instant,
     /// Commits accepted but not yet in the log; the group is not deleted below them.
     pub commits_in_flight: usize,
     size: size::Size,
@@ -137,6 +139,7 @@ impl ConsumerGroup {
             classic_protocols: HashMap::new(),
             partition_epochs: HashMap::new(),
             refresh: None,
+            grow_at: Instant::default(),
             commits_in_flight: 0,
             size: size::Size::default(),
             charge: Charge::default(),

@@ -90,6 +90,16 @@ impl ConsumerGroup {
         Subscriptions { topics, patterns }
     }
 
+    /// The number of patterns after `new` replaces `old`. Every heartbeat needs it, so it copies nothing.
+    pub fn pattern_count_with(&self, old: &ConsumerMember, new: &ConsumerMember) -> usize {
+        if old.regex == new.regex {
+            return self.patterns.len();
+        }
+        let removed = old.regex().is_some_and(|regex| self.patterns.get(regex) == Some(&1));
+        let added = new.regex().is_some_and(|regex| !self.patterns.contains_key(regex));
+        self.patterns.len() + usize::from(added) - usize::from(removed)
+    }
+
     /// The topics after `members`, and with them the patterns `regexes`, have gone.
     pub fn topics_without<'a>(
         &self,

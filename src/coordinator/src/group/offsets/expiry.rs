@@ -2,7 +2,7 @@
 
 use crate::group::classic::group::ClassicGroup;
 use crate::group::classic::state::State;
-use crate::group::offsets::committed::{Key, OffsetAndMetadata};
+use crate::group::offsets::committed::{Key, OffsetAndMetadata, TopicOffsets};
 use crate::group::timers::Timer;
 use crate::group::{Groups, Step};
 use corelog_base::Now;
@@ -17,7 +17,7 @@ enum AgeFrom {
     Commit,
 }
 
-/// Groups and offsets that one step looks at; of the last group all offsets.
+/// Groups and offsets that one step looks at. A group with more offsets is split between its topics.
 const LOOKED_AT_ONCE: usize = 1_000;
 /// Between two steps others have their turn.
 const BETWEEN_STEPS_MS: i64 = 1;
@@ -26,8 +26,17 @@ const BETWEEN_STEPS_MS: i64 = 1;
 #[derive(Debug, Default)]
 pub(in crate::group) struct Sweep {
     left: Vec<Arc<str>>,
+    /// Where to continue in the last group of `left`.
+    next_topic: Option<Arc<str>>,
     offsets: usize,
     groups: usize,
+}
+
+/// The topics of one group that a step looks at.
+struct Page<'a> {
+    topics: Vec<(&'a Arc<str>, &'a TopicOffsets)>,
+    /// The group has no other offsets. If it has, only a later sweep may remove it: commits can arrive between steps.
+    is_all: bool,
 }
 
 /// What a step found.
@@ -50,9 +59,20 @@ impl Groups {
         while looked_at < LOOKED_AT_ONCE
             && let Some(id) = sweep.left.pop()
         {
-            let topics = self.offsets.group(&id).into_iter().flat_map(|topics| topics.values());
-            looked_at += 1 + topics.map(|partitions| partitions.len()).sum::<usize>();
-            self.look_at(&id, step.now, &mut expired);
+            let first = sweep.next_topic.take();
+            let (mut topics, mut count) = (Vec::new(), 0);
+            for (topic, partitions) in self.offsets.group(&id).into_iter().flat_map(|it| it.iter_from(first.as_ref())) {
+                if count >= LOOKED_AT_ONCE {
+                    sweep.next_topic = Some(topic.clone());
+                    sweep.left.push(id.clone());
+                    break;
+                }
+                count += partitions.len();
+                topics.push((topic, partitions));
+            }
+            looked_at += 1 + count;
+            let is_all = first.is_none() && sweep.next_topic.is_none() && !self.offsets.has_pending(&id);
+            self.look_at(&id, &Page { topics, is_all }, step.now, &mut expired);
         }
         let Expired { offsets, classic, consumers, streams } = expired;
         sweep.offsets += offsets.len();
@@ -75,13 +95,13 @@ impl Groups {
 
     /// Collects the expired offsets of a group, and the group if it has neither members nor offsets left. Offsets in topics
     /// that members ask for stay.
-    fn look_at(&self, id: &Arc<str>, now: Now, expired: &mut Expired) {
+    fn look_at(&self, id: &Arc<str>, page: &Page, now: Now, expired: &mut Expired) {
         let before = expired.offsets.len();
         if let Some(group) = self.groups.get(id) {
             if group.state() == State::Dead || group.commits_in_flight > 0 {
                 return;
             }
-            let all = self.expired(group, now, &mut expired.offsets);
+            let all = self.expired(group, page, now, &mut expired.offsets);
             if all && group.state() == State::Empty && group.pending_join.is_empty() {
                 expired.classic.push(id.clone());
             }
@@ -89,7 +109,7 @@ impl Groups {
             if group.commits_in_flight > 0 || self.is_writing(id) {
                 return;
             }
-            let all = self.expired_unread(id, |topic| group.is_subscribed(topic), now, &mut expired.offsets);
+            let all = self.expired_unread(id, page, |topic| group.is_subscribed(topic), now, &mut expired.offsets);
             if all && group.is_empty() {
                 expired.consumers.push(id.clone());
             }
@@ -97,7 +117,7 @@ impl Groups {
             if group.commits_in_flight > 0 || self.is_writing(id) {
                 return;
             }
-            let all = self.expired_unread(id, |topic| group.is_subscribed(topic), now, &mut expired.offsets);
+            let all = self.expired_unread(id, page, |topic| group.is_subscribed(topic), now, &mut expired.offsets);
             if all && group.is_empty() {
                 expired.streams.push(id.clone());
             }
@@ -113,9 +133,16 @@ impl Groups {
     }
 
     /// Collects a group's expired offsets but for those in topics that are read; true when none is left over.
-    fn expired_unread(&self, id: &Arc<str>, is_read: impl Fn(&str) -> bool, now: Now, expired: &mut Vec<Key>) -> bool {
-        let mut all = !self.offsets.has_pending(id);
-        for (topic, partitions) in self.offsets.group(id).into_iter().flatten() {
+    fn expired_unread(
+        &self,
+        id: &Arc<str>,
+        page: &Page,
+        is_read: impl Fn(&str) -> bool,
+        now: Now,
+        expired: &mut Vec<Key>,
+    ) -> bool {
+        let mut all = page.is_all;
+        for &(topic, partitions) in &page.topics {
             let is_read = is_read(topic);
             for (&partition, offset) in partitions {
                 let old = offset.is_expired(offset.committed_at, self.config.offsets_retention_ms, now);
@@ -130,11 +157,13 @@ impl Groups {
     }
 
     /// Collects the group's expired offsets; true when none is left over.
-    fn expired(&self, group: &ClassicGroup, now: Now, expired: &mut Vec<Key>) -> bool {
-        let mut all = self.offsets.pending_keys(&group.id).is_empty();
-        let Some(topics) = self.offsets.group(&group.id) else { return all };
+    fn expired(&self, group: &ClassicGroup, page: &Page, now: Now, expired: &mut Vec<Key>) -> bool {
+        let mut all = page.is_all;
+        if page.topics.is_empty() {
+            return all;
+        }
         let Some(age_from) = age_from(group) else { return false };
-        for (topic, partitions) in topics {
+        for &(topic, partitions) in &page.topics {
             let subscribed = group.is_subscribed(topic);
             for (&partition, offset) in partitions {
                 if !subscribed

@@ -72,7 +72,8 @@ impl Groups {
 
     /// False for an offset in an earlier topic of this name, whose tombstone is late or could not be written.
     fn is_current(&self, topic: &str, committed: &OffsetAndMetadata) -> bool {
-        self.image.topic_by_name(topic).is_none_or(|topic| same_topic(committed.topic_id, topic.id))
+        !self.is_being_deleted(topic, committed.topic_id)
+            && self.image.topic_by_name(topic).is_none_or(|topic| same_topic(committed.topic_id, topic.id))
     }
 }
 

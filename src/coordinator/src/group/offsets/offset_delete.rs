@@ -19,16 +19,16 @@ impl Groups {
             return step.answer(OffsetDeleteResponse { error_code: error.code(), ..Default::default() });
         }
         let group: Arc<str> = Arc::from(&*request.group_id);
-        let mut keys = Vec::new();
-        let mut left = self.all_keys(&group).into_iter().map(|key| (key.topic, key.partition)).collect();
+        let mut keys = BTreeSet::new();
+        let in_flight = self.commits_in_flight(|id| *id == *group);
         let topics =
-            request.topics.iter().map(|topic| self.delete_topic(&group, topic, &mut left, &mut keys)).collect();
+            request.topics.iter().map(|topic| self.delete_topic(&group, topic, &in_flight, &mut keys)).collect();
         let response = OffsetDeleteResponse { topics, ..Default::default() };
         if keys.is_empty() {
             return step.answer(response);
         }
         let first = self.next_append();
-        self.remove_offsets(keys, step);
+        self.remove_offsets(Vec::from_iter(keys), step);
         self.answer_after(first, step.token, response, Request::OffsetDelete(request));
     }
 
@@ -51,13 +51,13 @@ impl Groups {
         }
     }
 
-    /// Moves the offsets that are to go from `left` to `keys`.
+    /// Adds the offsets that are to go to `keys`.
     fn delete_topic(
         &self,
         group: &Arc<str>,
         topic: &OffsetDeleteRequestTopic,
-        left: &mut BTreeSet<(Arc<str>, i32)>,
-        keys: &mut Vec<Key>,
+        in_flight: &BTreeSet<Key>,
+        keys: &mut BTreeSet<Key>,
     ) -> OffsetDeleteResponseTopic {
         let classic = self.groups.get(group).is_some_and(|group| group.is_subscribed(&topic.name));
         let consumer = self.consumers.get(group).is_some_and(|group| group.is_subscribed(&topic.name));
@@ -67,8 +67,12 @@ impl Groups {
         let name: Arc<str> = Arc::from(&*topic.name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            if !subscribed && left.remove(&(name.clone(), partition.partition_index)) {
-                keys.push(Key::new(group, &name, partition.partition_index));
+            let key = Key::new(group, &name, partition.partition_index);
+            let exists = self.offsets.get(group, &name, key.partition).is_some()
+                || self.offsets.is_unstable(group, &name, key.partition)
+                || in_flight.contains(&key);
+            if !subscribed && exists {
+                keys.insert(key);
             }
             partitions.push(OffsetDeleteResponsePartition {
                 partition_index: partition.partition_index,

@@ -4,6 +4,7 @@
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::iter::{Chain, Flatten, Map};
+use std::ops::Bound::{Included, Unbounded};
 use std::{mem, option, slice};
 
 /// Bounds the entries that an insertion or a removal copies.
@@ -116,6 +117,15 @@ impl<K: Ord, V> SmallMap<K, V> {
         entries.chain(tree.into_iter().flatten())
     }
 
+    /// The entries from `first` on; all for `None`.
+    pub fn iter_from<'a>(&'a self, first: Option<&K>) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V> {
+        let (entries, tree) = match self {
+            Self::Slice(entries) => (&entries[entries.partition_point(|(key, _)| Some(key) < first)..], None),
+            Self::Tree(tree) => (&[][..], Some(tree.range((first.map_or(Unbounded, Included), Unbounded)))),
+        };
+        entries.iter().map(|(key, value)| (key, value)).chain(tree.into_iter().flatten())
+    }
+
     pub fn keys(&self) -> impl Iterator<Item = &K> {
         self.iter().map(|(key, _)| key)
     }
@@ -164,6 +174,7 @@ mod tests {
                 false => assert_eq!(map.remove(&key), model.remove(&key)),
             }
             assert!(map.iter().eq(&model));
+            assert!(map.iter_from(Some(&key)).eq(model.range(key..)));
             assert_eq!(matches!(map, SmallMap::Tree(_)), model.len() > SLICE_ENTRIES_MAX);
         }
     }

@@ -127,8 +127,10 @@ impl Groups {
             // Clients retry a refusal, so it must come before the assignor runs.
             self.admit_share(group, &beat.next).map_err(consumer::Refusal::from)?;
         }
-        if subscription_changed || beat.look_again {
+        if beat.look_again || (subscription_changed && beat.is_only_subscriber()) {
             beat.checked = Checked::default();
+        } else if subscription_changed {
+            beat.checked.is_target_complete = false;
         }
         let mut bump =
             subscription_changed || (beat.next.target_epoch.epoch >= beat.next.epoch && beat.has_more_to_assign());
@@ -246,6 +248,12 @@ impl Beat {
             self.take(Entry::Subscription(self.id.clone(), Some(subscription)));
         }
         changed
+    }
+
+    /// Whether no other member subscribes to one of this member's topics, which may then need initializing.
+    fn is_only_subscriber(&self) -> bool {
+        let mut topics = self.next.members.get(&self.id).into_iter().flat_map(|member| &member.topics);
+        topics.any(|topic| self.next.totals.subscribers.get(topic) == Some(&1))
     }
 
     /// Partitions have begun that the target does not know.

@@ -110,14 +110,17 @@ impl Groups {
     pub(in crate::group) fn share_topics_deleted(&mut self, gone: &BTreeSet<Uuid>, step: &mut Step) {
         let mut changed = Vec::new();
         for (group, share) in &mut self.shares {
-            let mut progress = share.tail.progress.clone();
+            share.look_again = true;
+            let old = &share.tail.progress;
+            let mut topics = old.initializing.keys().chain(old.initialized.keys()).chain(old.deleting.keys());
+            if !topics.any(|topic| gone.contains(topic)) {
+                continue;
+            }
+            let mut progress = old.clone();
             progress.initializing.retain(|topic, _| !gone.contains(topic));
             progress.initialized.retain(|topic, _| !gone.contains(topic));
             progress.deleting.retain(|topic, _| !gone.contains(topic));
-            share.look_again = true;
-            if progress != share.tail.progress {
-                changed.push((group.clone(), progress));
-            }
+            changed.push((group.clone(), progress));
         }
         for (group, progress) in changed {
             self.share_write(&group, vec![Entry::Progress(Some(progress))], None, step);

@@ -67,8 +67,10 @@ impl Groups {
         let share = self.shares.entry(group.clone()).or_default();
         share.newest = newest;
         entries.iter().for_each(|entry| share.tail.apply(entry));
-        if entries.iter().any(|entry| !matches!(entry, Entry::Current(..))) {
+        if entries.iter().any(|entry| matches!(entry, Entry::Progress(_))) {
             share.checked = Checked::default();
+        } else if entries.iter().any(|entry| !matches!(entry, Entry::Current(..))) {
+            share.checked.is_target_complete = false;
         }
         share.in_flight += 1;
         let waiting = waiting.map(|(answer, request)| (token, answer, request));

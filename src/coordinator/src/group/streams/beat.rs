@@ -69,9 +69,9 @@ pub struct Plan {
     /// The member.
     pub id: Arc<str>,
     /// What the member had.
-    pub before: Current,
-    /// What it has afterwards.
-    pub current: Current,
+    pub before: Rc<Current>,
+    /// What it has afterwards; the same `Rc` if nothing changes.
+    pub current: Rc<Current>,
     /// The topology beside the topics.
     pub configured: Rc<Configured>,
     /// The group's topics were looked at.
@@ -217,6 +217,9 @@ impl Plan {
         target: &Tasks,
         owned: Option<&Tasks>,
     ) -> Result<(), Refusal> {
+        if self.before.is_reconciled_to(target_epoch) {
+            return Ok(());
+        }
         let process = &metadata.process_id;
         let reconcile = Reconcile { holders: &ground.group.holders, process, target_epoch, target, owned };
         let next = reconcile.step(&self.before).map_err(|_| {
@@ -225,9 +228,9 @@ impl Plan {
                 "The member's state is unknown: it must abandon all its tasks and rejoin",
             )
         })?;
-        if next != self.before {
-            self.entries.push(Entry::Current(self.id.clone(), Some(Rc::new(next.clone()))));
-            self.current = next;
+        if next != *self.before {
+            self.current = Rc::new(next);
+            self.entries.push(Entry::Current(self.id.clone(), Some(self.current.clone())));
         }
         Ok(())
     }

@@ -20,6 +20,7 @@ use corelog_protocol::messages::StreamsGroupTopologyValue;
 use corelog_protocol::messages::create_topics_request::CreatableTopic;
 use corelog_protocol::messages::extended::streams_group_heartbeat_response::{Status as StatusEntry, TaskIds};
 use corelog_protocol::messages::extended::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// Older clients fail on a status that they do not know.
@@ -82,7 +83,9 @@ impl Groups {
         self.take_streams_base(id, base, plan.entries, step);
         self.keep_task_offsets(id, &member_id, request);
         self.restart_streams_session(id, &member_id, step.now);
-        if before != after {
+        let stepped = !Rc::ptr_eq(&before, &after);
+        let reassigned = stepped && before.assigned != after.assigned;
+        if stepped {
             self.schedule_streams_revocation(id, &member_id, step.now);
         }
         let mut missing = Vec::new();
@@ -105,10 +108,11 @@ impl Groups {
         if caller.api_version >= MISSING_TAGS_FROM {
             told.extend(group.members.get(&member_id).and_then(|member| missing_tags(member, &settings.rack_tags)));
         }
-        if old_endpoint != endpoint_in(group) || (old_endpoint.is_some() && before.assigned != after.assigned) {
+        if old_endpoint != endpoint_in(group) || (old_endpoint.is_some() && reassigned) {
             group.endpoint_epoch = group.endpoint_epoch.wrapping_add(1);
         }
-        let mut response = group.response(&member_id, request.member_epoch == 0 || plan.is_behind, &before, &after);
+        let mut response =
+            group.response(&member_id, request.member_epoch == 0 || plan.is_behind || reassigned, &after);
         response.heartbeat_interval_ms = settings.heartbeat_interval_ms;
         response.task_offset_interval_ms = settings.task_offset_interval_ms;
         response.acceptable_recovery_lag_offsets = settings.acceptable_recovery_lag;
@@ -192,7 +196,7 @@ impl Groups {
         Ok((plan, starts))
     }
 
-    /// `group.streams.max.size`, and the bound on members of all groups.
+    /// `group.streams.max.size`, and the bound on members of all groups. A returning static member has its new id already.
     fn check_streams_room(&self, group: &StreamsGroup, member_id: &str) -> Result<(), Refusal> {
         let max = self.config.streams.members_per_group_max;
         let is_full = group.len() >= max || self.timers.len() >= self.config.members_max;
@@ -261,18 +265,11 @@ fn check_epoch(current: &Current, epoch: i32, owned: Option<&Tasks>) -> Result<(
 }
 
 impl StreamsGroup {
-    /// What the member is told of itself; its tasks where it `must_know` them or they have changed.
-    fn response(
-        &self,
-        id: &Arc<str>,
-        must_know: bool,
-        before: &Current,
-        after: &Current,
-    ) -> StreamsGroupHeartbeatResponse {
+    /// What the member is told of itself; its tasks where it `must_know` them.
+    fn response(&self, id: &Arc<str>, must_know: bool, after: &Current) -> StreamsGroupHeartbeatResponse {
         let mut response =
             StreamsGroupHeartbeatResponse { member_id: str_of(id), member_epoch: after.epoch, ..Default::default() };
-        let changed = before.assigned != after.assigned;
-        if must_know || changed {
+        if must_know {
             response.active_tasks = Some(ids(&without_epochs(&after.assigned.active)));
             response.standby_tasks = Some(ids(&after.assigned.standby));
             response.warmup_tasks = Some(ids(&after.assigned.warmup));

@@ -182,8 +182,8 @@ impl StreamsGroup {
     }
 
     /// What member `id` has; a new one nothing.
-    fn current_of(&self, id: &str) -> Current {
-        self.current.get(id).map(|current| Current::clone(current)).unwrap_or_default()
+    fn current_of(&self, id: &str) -> Rc<Current> {
+        self.current.get(id).cloned().unwrap_or_default()
     }
 
     /// True when the members read from `topic`.
@@ -193,7 +193,11 @@ impl StreamsGroup {
 
     /// The group looks at its topics with the next heartbeat where one of them has `changed`.
     pub fn look_again_if_any(&mut self, changed: &HashSet<&Arc<str>>) {
-        if changed.iter().any(|topic| self.required.contains(*topic)) {
+        let is_affected = match changed.len() < self.required.len() {
+            true => changed.iter().any(|topic| self.required.contains(*topic)),
+            false => self.required.iter().any(|topic| changed.contains(topic)),
+        };
+        if is_affected {
             self.refresh = None;
         }
     }

@@ -6,6 +6,7 @@ use corelog_base::ErrorCode;
 use corelog_protocol::messages::OffsetCommitRequest;
 use corelog_protocol::messages::extended::TxnOffsetCommitRequest;
 use corelog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use std::rc::Rc;
 
 /// Since this version a commit can carry a member epoch.
 const MEMBER_EPOCH_FROM: i16 = 9;
@@ -53,7 +54,7 @@ impl StreamsGroup {
         if current.epoch == request.member_epoch { Ok(()) } else { Err(ErrorCode::StaleMemberEpoch) }
     }
 
-    fn committer(&self, member_id: &str) -> Result<Current, ErrorCode> {
+    fn committer(&self, member_id: &str) -> Result<Rc<Current>, ErrorCode> {
         if !self.members.contains_key(member_id) {
             return Err(ErrorCode::UnknownMemberId);
         }

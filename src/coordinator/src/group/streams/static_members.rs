@@ -72,7 +72,8 @@ impl Groups {
 
     /// The member's tasks stay reserved until its session ends.
     pub(super) fn release_streams_instance(&mut self, id: &Arc<str>, member: Arc<str>, step: &mut Step) {
-        let Some(mut current) = self.streams.get(id).map(|group| group.current_of(&member)) else { return };
+        let Some(group) = self.streams.get(id) else { return };
+        let mut current = Rc::unwrap_or_clone(group.current_of(&member));
         (current.epoch, current.revoking) = (STATIC_LEAVE_EPOCH, Default::default());
         current.assigned.active.values_mut().flat_map(|epochs| epochs.values_mut()).for_each(|epoch| *epoch = 0);
         self.timers.cancel(&Timer::Revocation(id.clone(), member.clone()));

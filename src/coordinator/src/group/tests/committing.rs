@@ -296,3 +296,42 @@ fn the_number_of_groups_clients_make_is_bounded() {
     };
     assert_eq!([commit("a"), commit("b"), commit("c"), commit("a")], [0, 0, 15, 0]);
 }
+
+#[test]
+fn late_tombstones_of_a_deleted_topic_spare_the_offsets_of_its_successor() {
+    let mut w = world();
+    for group in 0..300 {
+        let mut request = World::commit_request("", -1, 5);
+        request.group_id = format!("a{group}").into();
+        w.commit_v(9, request);
+    }
+    w.commit("", -1, 5);
+    w.step(|groups, step| groups.topics_deleted(&[("t".into(), TOPIC_ID)], step));
+    assert!(w.groups.offsets.get("g", "t", 0).is_some(), "its tombstone is left to a later step");
+    assert_eq!(w.offset_if_any(), None);
+    w.commits_at_once = false;
+    let mut request = World::commit_request("", -1, 6);
+    request.topics[0].topic_id = corelog_base::Uuid([9; 16]);
+    w.commit_v(9, request);
+    w.pass(10);
+    w.commit_all();
+    assert_eq!((w.offset_if_any(), w.groups.offsets.len()), (Some(6), 1));
+}
+
+#[test]
+fn a_group_that_expires_in_steps_survives_a_commit_between_them() {
+    let mut w = world();
+    w.groups.config.offsets_retention_ms = 1;
+    let mut request = World::commit_request("", -1, 5);
+    request.topics = vec![request.topics[0].clone(); 1_500];
+    request.topics.iter_mut().enumerate().for_each(|(n, topic)| topic.name = format!("u{n}").into());
+    w.commit_v(9, request);
+    let interval_ms = w.config.offsets_retention_check_interval_ms;
+    w.pass(interval_ms);
+    assert_eq!(w.groups.offsets.len(), 500);
+    w.commit("", -1, 6);
+    w.pass(10);
+    assert_eq!((w.groups.len(), w.groups.offsets.len()), (1, 1));
+    w.pass(interval_ms);
+    assert!(w.groups.is_empty());
+}

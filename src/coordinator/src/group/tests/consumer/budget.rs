@@ -25,6 +25,7 @@ fn with_a_full_budget_members_go_on_and_take_over_partitions() {
     assert_eq!(members[0].2.len() + members[1].2.len(), 3, "a larger target waits for memory");
     w.beat(beating("b", -1));
     drop(full);
+    w.pass(1_000);
     w.settle(&mut members[..1]);
     assert_eq!(members[0].2.len(), 300);
     w.pass(60_000);

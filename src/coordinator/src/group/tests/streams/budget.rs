@@ -83,3 +83,14 @@ fn a_refused_target_is_not_computed_again_with_every_heartbeat() {
     w.settle_streams(&mut members);
     assert_eq!(w.streams_state(), "Stable");
 }
+
+#[test]
+fn a_static_member_returns_to_a_full_group() {
+    let mut w = streams_world();
+    w.groups.config.streams.members_per_group_max = 1;
+    let of_instance = |request| StreamsGroupHeartbeatRequest { instance_id: Some("i".into()), ..request };
+    for request in [joining("a"), beating("a", -2), joining("b")] {
+        assert_eq!(w.stream(of_instance(request)).error, 0);
+    }
+    assert_eq!(w.stream(joining("c")).error, ErrorCode::GroupMaxSizeReached.code());
+}

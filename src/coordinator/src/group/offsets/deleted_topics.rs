@@ -1,0 +1,98 @@
+//! Writes the tombstones for the offsets of deleted topics, a few in each step.
+
+use crate::group::offsets::committed::Key;
+use crate::group::request::Request;
+use crate::group::timers::Timer;
+use crate::group::{Groups, Step};
+use corelog_base::Uuid;
+use std::sync::Arc;
+
+/// A step takes no further group after so many offsets. All coordinators of a core take their first step together.
+const OFFSETS_PER_STEP: usize = 200;
+
+/// A topic name whose offsets still need tombstones.
+#[derive(Default)]
+pub(in crate::group) struct DeletedTopic {
+    ids: Vec<Uuid>,
+    /// Earlier groups are done.
+    next_group: Option<Arc<str>>,
+}
+
+impl DeletedTopic {
+    /// Whether an offset that was committed with this topic id is to be removed.
+    fn covers(&self, id: Uuid) -> bool {
+        id.is_zero() || self.ids.contains(&id)
+    }
+}
+
+impl Groups {
+    /// These topics are gone, and the offsets in them with them.
+    pub fn topics_deleted(&mut self, topics: &[(String, Uuid)], step: &mut Step) {
+        for (name, id) in topics {
+            let topic = self.deleted_topics.entry(name.as_str().into()).or_default();
+            topic.ids.push(*id);
+            topic.next_group = None;
+        }
+        let pending = self.offsets.keys_of_topics([], |name, id| self.is_being_deleted(name, id));
+        self.remove_offsets(pending, step);
+        for (name, id) in topics {
+            // If the name is in use again, commits with the new id may be in flight already.
+            if !self.offsets.has_topic(name) || self.image.topic_by_name(name).is_some_and(|topic| topic.id != *id) {
+                self.finish_deletion(name, step);
+            }
+        }
+        self.continue_deletions(step);
+        self.share_topics_deleted(&topics.iter().map(|(_, id)| *id).collect(), step);
+    }
+
+    pub(super) fn is_being_deleted(&self, topic: &str, id: Uuid) -> bool {
+        self.deleted_topics.get(topic).is_some_and(|topic| topic.covers(id))
+    }
+
+    pub(in crate::group) fn continue_deletions(&mut self, step: &mut Step) {
+        let (mut keys, mut left) = (Vec::new(), OFFSETS_PER_STEP);
+        while left > 0
+            && let Some(name) = self.deleted_topics.keys().next().cloned()
+        {
+            left = self.collect_deleted(&name, left, &mut keys).saturating_sub(1);
+        }
+        self.remove_offsets(keys, step);
+        if !self.deleted_topics.is_empty() {
+            self.timers.schedule(Timer::DeletedTopics, step.now.mono);
+        }
+    }
+
+    /// Tombstones must precede a commit for a new topic of the same name, or they would remove its offsets.
+    pub(in crate::group) fn finish_deletions_before(&mut self, request: &Request, step: &mut Step) {
+        match request {
+            Request::Commit(_, commit) => commit.topics.iter().for_each(|it| self.finish_deletion(&it.name, step)),
+            Request::TxnCommit(_, commit, _) => {
+                commit.topics.iter().for_each(|it| self.finish_deletion(&it.name, step))
+            }
+            _ => {}
+        }
+    }
+
+    fn finish_deletion(&mut self, name: &str, step: &mut Step) {
+        let mut keys = Vec::new();
+        self.collect_deleted(name, usize::MAX, &mut keys);
+        self.remove_offsets(keys, step);
+    }
+
+    /// Visits about `left` offsets of topic `name`, and returns the unused part of `left`.
+    fn collect_deleted(&mut self, name: &str, mut left: usize, keys: &mut Vec<Key>) -> usize {
+        let Some((name, mut topic)) = self.deleted_topics.remove_entry(name) else { return left };
+        let first = topic.next_group.take();
+        for (group, partitions) in self.offsets.of_topic(&name, first.as_ref()) {
+            if left == 0 {
+                topic.next_group = Some(group.clone());
+                self.deleted_topics.insert(name.clone(), topic);
+                break;
+            }
+            left = left.saturating_sub(partitions.len());
+            let gone = partitions.iter().filter(|(_, offset)| topic.covers(offset.topic_id));
+            keys.extend(gone.map(|(partition, _)| Key::new(group, &name, *partition)));
+        }
+        left
+    }
+}
