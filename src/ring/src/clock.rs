@@ -4,6 +4,7 @@ use super::sim;
 use corelog_base::{Instant, Now, TimestampMs};
 use std::cell::Cell;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 thread_local! {
     static TURN_BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
@@ -60,7 +61,7 @@ pub(crate) fn note_io(now: Instant) {
 
 /// Zero if the clock cannot be read or is negative. `std::time` costs as much again in conversions.
 #[inline]
-fn nanoseconds(clock: libc::clockid_t) -> u64 {
+pub(crate) fn nanoseconds(clock: libc::clockid_t) -> u64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: writes only to `time`.
     unsafe { libc::clock_gettime(clock, &raw mut time) };
@@ -78,6 +79,22 @@ pub fn utc_offset_ms(at: TimestampMs) -> i64 {
 /// Nanoseconds that the calling thread has used a CPU for. Zero where the kernel does not tell.
 pub(crate) fn cpu_of_this_thread() -> u64 {
     nanoseconds(libc::CLOCK_THREAD_CPUTIME_ID)
+}
+
+/// A time of the monotonic clock that one thread writes and others read.
+#[derive(Debug, Default)]
+pub struct SharedInstant(AtomicU64);
+
+impl SharedInstant {
+    /// The time that was set last; long ago if none was.
+    pub fn get(&self) -> Instant {
+        Instant(self.0.load(Relaxed))
+    }
+
+    /// Replaces the time.
+    pub fn set(&self, at: Instant) {
+        self.0.store(at.0, Relaxed);
+    }
 }
 
 #[cfg(test)]

@@ -2,18 +2,22 @@
 
 import os
 import signal
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import pytest
 
 from harness.cluster import wait_for
 from harness.logs import delete_records
-from harness.loopfs import FaultyFs
+from harness.loopfs import FaultyFs, LoopFs
 from harness.paths import SCRATCH
 from harness.tiered import Standalone
 
 pytestmark = [pytest.mark.corelog, pytest.mark.loop_mount]
 #: each takes a segment
 VALUE = bytes(600_000)
+REQUEST_TIMED_OUT, KAFKA_STORAGE_ERROR = 7, 56
 
 
 @pytest.fixture
@@ -21,6 +25,51 @@ def disk():
     disk = FaultyFs(SCRATCH / f"hung-{os.getpid()}", "ext4", 32, "sync")
     yield disk
     disk.remove()
+
+
+@pytest.fixture
+def large_disk():
+    disk = LoopFs(SCRATCH / f"frozen-{os.getpid()}", "ext4", 128)
+    yield disk
+    disk.remove()
+
+
+@contextmanager
+def frozen(disk):
+    subprocess.run(["fsfreeze", "--freeze", disk.path], check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(["fsfreeze", "--unfreeze", disk.path], check=True)
+
+
+def test_the_backlog_of_a_hung_disk_is_bounded_and_leaves_memory_for_other_producers(large_disk, make_broker, tmp_path):
+    healthy = tmp_path / "healthy"
+    broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, corelog_cores=1)
+    # 128 MiB for frames, and 32 MiB for each backlog.
+    broker.prefix = ["prlimit", f"--data={512 << 20}"]
+    node = Standalone(broker.start())
+    for topic in ("a", "b"):
+        node.create_topic(topic, [[1]], segment_bytes=1 << 20)
+        assert node.produce(topic, [VALUE]) == 0
+    topic, hung_topic = ("a", "b") if (healthy / "a-0").exists() else ("b", "a")
+    # The first batch rolls, so it hangs on the disk's threads and not on the core.
+    with ThreadPoolExecutor(8) as pool, frozen(large_disk):
+        errors = list(pool.map(lambda _: node.produce(hung_topic, [VALUE], timeout_ms=1, via=broker), range(250)))
+        assert set(errors) == {REQUEST_TIMED_OUT, KAFKA_STORAGE_ERROR}
+        assert errors.count(REQUEST_TIMED_OUT) * len(VALUE) < 40 << 20
+        assert node.produce(topic, [VALUE]) == 0
+    wait_for(lambda: node.high_watermark(hung_topic) == 1 + errors.count(REQUEST_TIMED_OUT), "the backlog is written", 60)
+    assert node.produce(hung_topic, [VALUE]) == 0
+
+
+def test_logs_that_a_hung_disk_cannot_create_take_no_threads_from_another_disk(large_disk, make_broker, tmp_path):
+    healthy = tmp_path / "healthy"
+    node = Standalone(make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, corelog_cores=1).start())
+    with ThreadPoolExecutor(1) as pool, frozen(large_disk):
+        created = pool.submit(node.create_topic, "t", [[1]] * 64)
+        wait_for(lambda: len(list(healthy.glob("t-*"))) >= 30, "the healthy disk has its half", 30)
+    created.result()
 
 
 def test_rolls_checkpoints_and_retention_go_on_beside_a_hung_disk(disk, make_broker, tmp_path):

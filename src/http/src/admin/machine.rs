@@ -70,9 +70,7 @@ pub fn ask() -> MachineFacts {
 
 /// The number behind `name` in lines of `name number ...`; 0 where there is none.
 fn field(text: &str, name: &str) -> u64 {
-    let mut lines = text.lines().map(str::split_whitespace);
-    let line = lines.find_map(|mut words| (words.next() == Some(name)).then(|| words.next()).flatten());
-    line.and_then(|number| number.parse().ok()).unwrap_or(0)
+    limits::proc_field(text, name).unwrap_or(0)
 }
 
 #[cfg(test)]

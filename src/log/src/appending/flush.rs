@@ -33,6 +33,8 @@ pub struct FlushJob {
     closed: Vec<Offset>,
     pub(crate) sync_dir: bool,
     created: bool,
+    /// Acknowledgements wait for it.
+    is_awaited: bool,
     /// The journal marker of a closed segment, to be removed.
     old_marker: Option<Marker>,
     /// The one to create for the active segment. Cleared if there is no space for it.
@@ -99,6 +101,7 @@ impl Log {
             closed,
             sync_dir: sync_dir || old_marker.is_some() || new_marker.is_some(),
             created,
+            is_awaited: self.must_flush(),
             old_marker,
             new_marker: Cell::new(new_marker),
         })
@@ -167,19 +170,20 @@ impl FlushJob {
     /// Performs the flush.
     pub async fn run(&self) -> io::Result<()> {
         if !self.written.is_empty() || !self.paths.is_empty() || self.sync_dir {
-            let (_, synced) = retry::through_shortage(Disk::of(&self.dir), self.clone(), |job| {
-                sync_files(&job.written, &job.paths)?;
-                job.new_marker.set(replace_marker(&job.dir, job.old_marker, job.new_marker.get())?);
-                if job.sync_dir {
-                    sync_partition_dir(&job.dir, job.created)?;
-                }
-                Ok(job.new_marker.get())
-            })
-            .await;
+            let (_, synced) =
+                retry::through_shortage(Disk::of(&self.dir).awaited(self.is_awaited), self.clone(), |job| {
+                    sync_files(&job.written, &job.paths)?;
+                    job.new_marker.set(replace_marker(&job.dir, job.old_marker, job.new_marker.get())?);
+                    if job.sync_dir {
+                        sync_partition_dir(&job.dir, job.created)?;
+                    }
+                    Ok(job.new_marker.get())
+                })
+                .await;
             self.new_marker.set(synced?);
         }
         match &self.active {
-            Some(file) => file.fdatasync().await,
+            Some(file) => file.fdatasync_on(file.disk().awaited(self.is_awaited)).await,
             None => Ok(()),
         }
     }

@@ -211,7 +211,9 @@ impl LogDirs {
             Some(at) => Some(at).filter(online),
             None => {
                 let open = |at: &usize| !self.dirs[*at].is_cordoned();
-                let least = (0..self.dirs.len()).filter(online).filter(open).min_by_key(|at| places.count_in(*at));
+                // The metadata change waits until the log is created.
+                let cost = |at: &usize| (self.dirs[*at].health().is_stalled(), places.count_in(*at));
+                let least = (0..self.dirs.len()).filter(online).filter(open).min_by_key(cost);
                 // Where all are cordoned the first has to do.
                 least.or_else(|| (0..self.dirs.len()).find(|at| online(at)))
             }
@@ -243,6 +245,11 @@ impl LogDirs {
     /// The threads for blocking calls on a partition's files.
     pub fn disk_of(&self, partition: &TopicPartition) -> Disk {
         self.of_partition(partition).map(|dir| Disk::of(dir.path())).unwrap_or_default()
+    }
+
+    /// The same for a log that is about to be opened. Chooses the directory of a new one. Not blocking.
+    pub fn choose_disk(&self, wanted: &Wanted) -> Disk {
+        self.place(wanted).map(|at| Disk::of(self.dirs[at].path())).unwrap_or_default()
     }
 
     /// Renames the directory of a closed log for deletion, and frees its name. Returns the new path, for

@@ -19,6 +19,7 @@ struct State {
     /// The writes that wait for the disk, in two groups. New ones join the current group while the other one drains.
     waiting: [AtomicUsize; 2],
     current_group: AtomicBool,
+    backlog_bytes: AtomicUsize,
 }
 
 /// A write that waits for the disk, until this is dropped.
@@ -77,6 +78,17 @@ impl DirHealth {
         let group = self.0.current_group.load(Ordering::Relaxed);
         self.waiting(group).fetch_add(1, Ordering::Relaxed);
         WaitingWrite(self.clone(), group)
+    }
+
+    /// Whether a [`WaitingWrite`] exists.
+    #[inline]
+    pub fn has_waiting_writes(&self) -> bool {
+        self.0.waiting.iter().any(|count| count.load(Ordering::Relaxed) > 0)
+    }
+
+    /// The bytes of batches that arrived behind waiting writes, and are still in memory.
+    pub fn backlog_bytes(&self) -> &AtomicUsize {
+        &self.0.backlog_bytes
     }
 
     fn waiting(&self, group: bool) -> &AtomicUsize {

@@ -27,7 +27,8 @@ pub struct UploadSource {
     pub size: u32,
     /// The leader epochs from the log start offset to `next`.
     pub epochs: Epochs,
-    dir: Arc<Path>,
+    /// The directory of its log.
+    pub dir: Arc<Path>,
     /// The local segments up to this one.
     segments: Vec<(Offset, Tail)>,
     index_interval_bytes: u32,

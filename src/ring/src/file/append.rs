@@ -7,6 +7,7 @@
 
 use crate::cold::residency::{KnownResidency, Residency};
 use crate::file::read_failures::ReadFailures;
+use crate::file::stuck_writes::StuckWrites;
 use crate::fs::FsKind;
 use crate::process::{KernelVersion, kernel_version};
 use corelog_base::Instant;
@@ -69,6 +70,7 @@ pub(crate) struct Device {
     plain_again_at: AtomicU64,
     /// The writes on the disk's threads that began before `plain_again_at`. While one is left, the disk may be hung.
     pub(super) probing_writes: AtomicU64,
+    pub(super) stuck_writes: StuckWrites,
     /// How long plain writes were last avoided, in nanoseconds.
     avoided_for: AtomicU64,
     watched_until: AtomicU64,
@@ -117,6 +119,7 @@ impl Device {
             writes_directly: false,
             locks_out_readers: false,
             probing_writes: AtomicU64::new(0),
+            stuck_writes: StuckWrites::default(),
             plain_again_at: AtomicU64::new(0),
             avoided_for: AtomicU64::new(0),
             watched_until: AtomicU64::new(0),
@@ -154,7 +157,7 @@ impl Device {
 
     #[inline]
     pub(super) fn is_slow(&self, now: Instant) -> bool {
-        self.was_slow_lately(now) || self.probing_writes.load(Ordering::Relaxed) > 0
+        self.was_slow_lately(now) || self.probing_writes.load(Ordering::Relaxed) > 0 || self.stuck_writes.exist(now)
     }
 
     /// Whether a write of `len` bytes belongs on the disk's threads.
@@ -223,6 +226,20 @@ mod tests {
         assert_eq!([0, 1].map(|more| device.needs_worker(later, WATCHED_WRITE_BYTES_MAX + more)), [false, true]);
         device.probing_writes.store(1, Ordering::Relaxed);
         assert!(device.needs_worker(later, 1));
+    }
+
+    #[test]
+    fn the_first_write_that_hangs_keeps_other_cores_out_of_its_device_only() {
+        let (hung, other, start) = (Device::new(&FsKind::Xfs), Device::new(&FsKind::Xfs), Instant(1_000_000_000));
+        let avoided_after = |ms| {
+            let look = || [&hung, &other].map(|device| device.needs_worker(start.plus_ms(ms), 1));
+            std::thread::scope(|scope| scope.spawn(look).join().unwrap())
+        };
+        hung.stuck_writes.track(start, || {
+            assert_eq!(avoided_after(1), [false, false]);
+            assert_eq!(avoided_after(100), [true, false]);
+        });
+        assert_eq!(avoided_after(200), [false, false]);
     }
 
     #[test]

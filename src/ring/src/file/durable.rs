@@ -158,7 +158,7 @@ impl DurableFile {
             return self.write_direct(bytes, pos).await.map_err(DurableWriteError::Write);
         }
         self.file.write_vectored(vec![bytes], pos).await.map_err(DurableWriteError::Write)?;
-        self.file.fdatasync().await.map_err(DurableWriteError::Sync)
+        self.file.fdatasync_on(self.file.disk().awaited(true)).await.map_err(DurableWriteError::Sync)
     }
 
     async fn write_direct(&self, bytes: Bytes, position: u64) -> io::Result<()> {

@@ -8,6 +8,7 @@ pub mod fault;
 mod read;
 mod read_failures;
 mod recent_writes;
+mod stuck_writes;
 pub mod watchdog;
 mod write;
 
@@ -131,7 +132,9 @@ impl Drop for Inner {
         if let Descriptor::Real(file) = &self.file
             && self.device.is_local()
             && Core::try_with(|_| ()).is_some()
-            && file.metadata().is_ok_and(|it| it.nlink() == 0 && it.len() >= SLOW_CLOSE_BYTES_MIN)
+            && file.metadata().is_ok_and(|it| {
+                it.nlink() == 0 && (it.len() >= SLOW_CLOSE_BYTES_MIN || self.device.is_slow(crate::clock::mono()))
+            })
         {
             self.last_close = Some(LastClose(file.try_clone().ok(), self.disk));
         }

@@ -79,7 +79,7 @@ impl File {
             let flags = if uncached { RWF_DONTCACHE } else { 0 };
             // The ring would retry such a read on the core, and wait there for the file's lock.
             let may_block = self.may_be_locked() || self.0.device.is_slow(crate::clock::mono());
-            let mut result = Err(io::Error::from_raw_os_error(libc::ECANCELED));
+            let mut from_ring = None;
             // Only a read that leaves the core occupies one of the ring's workers.
             let permit = off_core.then(|| self.disk().ring_permit());
             if !may_block && permit.as_ref().is_none_or(Option::is_some) {
@@ -87,16 +87,20 @@ impl File {
                 let (outcome, keep) = self.by_ring(core, read, Keep::Buffer(buffer)).await;
                 let Keep::Buffer(returned) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
                 buffer = returned;
-                result = errno::of(outcome).inspect(|n| {
+                let result = errno::of(outcome).inspect(|n| {
                     // SAFETY: the kernel wrote `n` bytes into the spare room it was given.
                     unsafe { buffer.filled(*n) };
                 });
+                from_ring = Some(result).filter(|it| !it.as_ref().is_err_and(errno::is_without_worker));
             }
-            if result.as_ref().is_err_and(errno::is_without_worker) {
-                let file = self.clone();
-                let read = move || (file.plain_read(&mut buffer, pos, want, flags), buffer);
-                (result, buffer) = self.disk().run_read(read).await;
-            }
+            let result;
+            (result, buffer) = match from_ring {
+                Some(result) => (result, buffer),
+                None => {
+                    let file = self.clone();
+                    self.disk().run_read(move || (file.plain_read(&mut buffer, pos, want, flags), buffer)).await
+                }
+            };
             match result {
                 Ok(0) => break,
                 Ok(n) => pos += n as u64,

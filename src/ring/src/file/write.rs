@@ -8,7 +8,7 @@ use crate::errno;
 use crate::file::descriptor::Descriptor;
 use crate::process::limits;
 use crate::reactor::{Core, FileCall, IOVECS_MAX, Keep, SendParts};
-use crate::runtime::Blocking;
+use crate::runtime::{Blocking, Disk};
 use crate::watchdog;
 use bytes::Bytes;
 use corelog_base::Instant;
@@ -124,7 +124,7 @@ impl File {
         self.0.worker_writes.fetch_add(1, Ordering::Relaxed);
         self.disk().run_append(move || {
             let (begun, waits, cpu_ns) = (clock::mono(), limits::thread_waits(), clock::cpu_of_this_thread());
-            let result = file.reserve_and_write(&io_slices(&parts), pos);
+            let result = file.reserve_and_write(&io_slices(&parts), pos, begun);
             let ended = clock::mono();
             file.0.device.plain_write_took(begun, ended, || {
                 let cpu = Duration::from_nanos(clock::cpu_of_this_thread().saturating_sub(cpu_ns));
@@ -136,17 +136,19 @@ impl File {
         })
     }
 
-    fn reserve_and_write(&self, parts: &[IoSlice<'_>], pos: u64) -> io::Result<usize> {
-        if self.0.device.reserves_blocks {
-            self.reserve_ahead(pos, parts.iter().map(|part| part.len()).sum());
-        }
-        self.plain_write(parts, pos)
+    fn reserve_and_write(&self, parts: &[IoSlice<'_>], pos: u64, begun: Instant) -> io::Result<usize> {
+        self.0.device.stuck_writes.track(begun, || {
+            if self.0.device.reserves_blocks {
+                self.reserve_ahead(pos, parts.iter().map(|part| part.len()).sum());
+            }
+            self.plain_write(parts, pos)
+        })
     }
 
     /// A write on the core. Its duration tells the device whether the next ones have to leave the core.
     fn timed_write(&self, parts: &[IoSlice<'_>], pos: u64, begun: Instant) -> io::Result<usize> {
         let waits = self.0.device.is_watched(begun).then(|| waits_before_write(begun));
-        let result = watchdog::watched(self.fd(), || self.reserve_and_write(parts, pos));
+        let result = watchdog::watched(self.fd(), || self.reserve_and_write(parts, pos, begun));
         let waited = || waits.map(|before| limits::thread_waits() != before);
         let ended = clock::mono();
         clock::note_io(ended);
@@ -182,13 +184,18 @@ impl File {
     /// After an error the bytes may be lost although a second try succeeds: the log dir must be given up. None of them
     /// is [`errno::is_disk_full`].
     pub async fn fdatasync(&self) -> io::Result<()> {
+        self.fdatasync_on(self.disk()).await
+    }
+
+    /// [`Self::fdatasync`] with the threads of `disk`: see [`Disk::awaited`].
+    pub async fn fdatasync_on(&self, disk: Disk) -> io::Result<()> {
         #[cfg(any(test, feature = "test-support"))]
         errno::of_sync(crate::fault::check(&self.0.path, crate::fault::Op::Sync))?;
         if let Descriptor::Simulated(file) = &self.0.file {
             return file.sync_slowly().await;
         }
         let Some(core) = Core::try_with(Clone::clone) else { return self.sync_data() };
-        while let Some(_permit) = self.disk().ring_permit() {
+        while let Some(_permit) = disk.ring_permit() {
             let (result, _) = self.by_ring(&core, FileCall::SyncData, Keep::Nothing).await;
             match errno::of(result) {
                 Ok(_) => return Ok(()),
@@ -198,6 +205,6 @@ impl File {
             }
         }
         let file = self.clone();
-        self.disk().run(move || file.sync_data()).await
+        disk.run(move || file.sync_data()).await
     }
 }

@@ -10,6 +10,12 @@ use std::io;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+/// The number after `name` in lines of `name number ...`, as in `/proc/meminfo`.
+pub fn proc_field(text: &str, name: &str) -> Option<u64> {
+    let mut lines = text.lines().map(str::split_whitespace);
+    lines.find_map(|mut words| words.next().filter(|first| *first == name).and(words.next()))?.parse().ok()
+}
+
 /// The soft limit on open files.
 pub fn open_files() -> io::Result<u64> {
     Ok(getrlimit(Resource::RLIMIT_NOFILE)?.0)

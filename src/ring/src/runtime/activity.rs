@@ -15,11 +15,8 @@ const LONG_POLL: Duration = Duration::from_millis(40);
 
 /// The time of the kernel's last tick. The vDSO reads it from memory, whatever the clock source.
 #[inline]
-fn coarse_nanos() -> u64 {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: writes only to `time`.
-    unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC_COARSE, &raw mut time) };
-    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+pub(super) fn coarse_nanos() -> u64 {
+    crate::clock::nanoseconds(libc::CLOCK_MONOTONIC_COARSE)
 }
 
 /// Counts what tasks do on one core.

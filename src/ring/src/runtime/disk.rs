@@ -15,6 +15,8 @@ const RING_CALLS_MAX: usize = 3;
 
 /// The list only grows, so a look-up takes no lock.
 static FIRST: OnceLock<Box<Entry>> = OnceLock::new();
+/// The entries that are not inside an earlier one.
+static DISKS: AtomicUsize = AtomicUsize::new(0);
 
 struct Entry {
     dir: PathBuf,
@@ -28,7 +30,10 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
 
 /// The threads for the files below one directory. The default has those of [`super::blocking`].
 #[derive(Clone, Copy, Default)]
-pub struct Disk(Option<&'static Groups>);
+pub struct Disk {
+    groups: Option<&'static Groups>,
+    is_awaited: bool,
+}
 
 /// Counts as one of a disk's calls in the ring.
 pub(crate) struct RingPermit(&'static AtomicUsize);
@@ -45,6 +50,7 @@ impl Disk {
         static REGISTERING: Mutex<()> = Mutex::new(());
         let _turn = REGISTERING.lock().unwrap_or_else(PoisonError::into_inner);
         if !sim::is_active() && entries().all(|entry| entry.dir != dir) {
+            DISKS.fetch_add(usize::from(Self::of(dir).groups.is_none()), Relaxed);
             let end = entries().last().map_or(&FIRST, |last| &last.next);
             end.get_or_init(|| Box::new(Entry { dir: dir.to_owned(), groups: Groups::new(), next: OnceLock::new() }));
         }
@@ -53,16 +59,34 @@ impl Disk {
     /// The innermost registered directory that holds `path`. Makes no system call.
     pub fn of(path: &Path) -> Self {
         let holders = entries().filter(|entry| path.starts_with(&entry.dir));
-        Self(holders.max_by_key(|entry| entry.dir.as_os_str().len()).map(|entry| &entry.groups))
+        let groups = holders.max_by_key(|entry| entry.dir.as_os_str().len()).map(|entry| &entry.groups);
+        Self { groups, is_awaited: false }
+    }
+
+    /// If producers wait for the jobs of [`Self::run`], these get threads that background syncs cannot occupy.
+    #[must_use]
+    pub fn awaited(self, is_awaited: bool) -> Self {
+        Self { is_awaited, ..self }
     }
 
     fn group(self) -> &'static Group {
-        self.0.map_or_else(Group::current, Groups::current)
+        self.groups.map_or_else(Group::current, |groups| groups.divided_by(DISKS.load(Relaxed)))
     }
 
     /// For syncs, checkpoints and other maintenance.
     pub fn run<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-        run_on(&self.group().general, job)
+        let group = self.group();
+        run_on(if self.is_awaited { &group.awaited } else { &group.general }, job)
+    }
+
+    /// For opening and creating logs, which a metadata change waits for.
+    pub fn run_open<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+        run_on(&self.group().opens, job)
+    }
+
+    /// For compaction and other long work, at a low priority.
+    pub fn run_in_background<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+        run_on(&self.group().background, job)
     }
 
     /// For work that a producer waits for.
@@ -83,7 +107,7 @@ impl Disk {
 
     /// `None` if the disk already has its share of the ring's workers.
     pub(crate) fn ring_permit(self) -> Option<RingPermit> {
-        let calls = &self.group().ring_calls;
+        let calls = &self.groups.map_or_else(Group::current, Groups::current).ring_calls;
         let (before, permit) = (calls.fetch_add(1, Relaxed), RingPermit(calls));
         (before < RING_CALLS_MAX).then_some(permit)
     }
@@ -107,6 +131,8 @@ mod tests {
         block_on_test(async {
             hung.run_append(|| ()).await;
             hung.run_read(|| ()).await;
+            hung.awaited(true).run(|| ()).await;
+            hung.run_open(|| ()).await;
             Disk::of("/hung2/t-0".as_ref()).run(|| ()).await;
             Disk::of("/hung/inner/0.log".as_ref()).run(|| ()).await;
             blocking(|| ()).await;

@@ -21,6 +21,8 @@ pub const THREADS_MAX: usize = 16;
 const SHARDS_PER_GROUP: usize = 8;
 /// Beyond 512 shards the groups get larger.
 const GROUPS_MAX: usize = 64;
+/// The group of the controller and the heartbeat thread.
+const CONTROL_GROUP: usize = GROUPS_MAX;
 /// The threads that match the patterns of clients.
 const PATTERN_THREADS_MAX: usize = 2;
 /// The node has one thread for the expensive parts of requests per so much memory.
@@ -48,7 +50,11 @@ pub(super) struct Pool {
 pub(super) struct Group {
     pub general: Pool,
     pub appends: Pool,
-    background: Pool,
+    /// For syncs that producers wait for.
+    pub awaited: Pool,
+    /// For opening and creating logs.
+    pub opens: Pool,
+    pub background: Pool,
     /// For work whose cost a client chooses.
     requests: Pool,
     /// For consumers that wait for a disk.
@@ -61,10 +67,10 @@ pub(super) struct Group {
 }
 
 /// The pools of all groups: of one [`super::Disk`], or of the process.
-pub(super) struct Groups([OnceLock<Box<Group>>; GROUPS_MAX]);
+pub(super) struct Groups([OnceLock<Box<Group>>; GROUPS_MAX + 1]);
 
 thread_local! {
-    /// The index of this thread's group, and the number of groups. Threads that are not shards use the first group.
+    /// The index of this thread's group, and the number of groups. The default is the first group.
     static GROUP: Cell<(usize, usize)> = const { Cell::new((0, 1)) };
     /// The pool that this thread belongs to.
     static POOL: Cell<Option<&'static Pool>> = const { Cell::new(None) };
@@ -77,6 +83,12 @@ pub(super) fn join_group(index: usize, shards: usize) {
     GROUP.set((index / SHARDS_PER_GROUP % GROUPS_MAX, shards.div_ceil(SHARDS_PER_GROUP).clamp(1, GROUPS_MAX)));
 }
 
+/// Makes the calling thread use pools that no shard uses, so that the logins and name lookups of the quorum and of
+/// heartbeats do not queue behind clients or data disks.
+pub(super) fn join_control_group() {
+    GROUP.set((CONTROL_GROUP, 1));
+}
+
 impl Group {
     pub fn current() -> &'static Self {
         static GROUPS: Groups = Groups::new();
@@ -86,15 +98,23 @@ impl Group {
 
 impl Groups {
     pub const fn new() -> Self {
-        Self([const { OnceLock::new() }; GROUPS_MAX])
+        Self([const { OnceLock::new() }; GROUPS_MAX + 1])
     }
 
     pub fn current(&self) -> &Group {
+        self.divided_by(1)
+    }
+
+    /// For one of `disks` disks. Together they use as many groups as the shards have, but at least one each.
+    pub fn divided_by(&self, disks: usize) -> &Group {
         let (index, groups) = GROUP.get();
+        let index = if index == CONTROL_GROUP { index } else { index % (groups / disks.max(1)).max(1) };
         self.0[index].get_or_init(|| {
             Box::new(Group {
                 general: Pool::new(THREADS_MAX),
                 appends: Pool::new(THREADS_MAX),
+                awaited: Pool::new(THREADS_MAX),
+                opens: Pool::new(THREADS_MAX),
                 background: Pool { gives_way: true, ..Pool::new(THREADS_MAX) },
                 requests: Pool::new(request_threads(limits::part_of_memory(groups))),
                 reads: Pool::new(THREADS_MAX),
@@ -389,6 +409,20 @@ mod tests {
     }
 
     #[test]
+    fn disks_do_not_multiply_the_pools_of_many_shards() {
+        let groups_in_all = |disks| {
+            let groups = Groups::new();
+            for shard in 0..64 {
+                join_group(shard, 64);
+                groups.divided_by(disks);
+            }
+            join_group(0, 1);
+            disks * groups.0.iter().filter_map(OnceLock::get).count()
+        };
+        assert_eq!([1, 2, 12].map(groups_in_all), [8, 8, 12]);
+    }
+
+    #[test]
     fn more_jobs_than_threads_all_finish() {
         runtime::on_each_backend(async || {
             let jobs: Vec<_> = (0..THREADS_MAX * 4).map(|n| blocking(move || n)).collect();
@@ -396,6 +430,15 @@ mod tests {
                 assert_eq!(job.await, n);
             }
         });
+    }
+
+    #[test]
+    fn an_auxiliary_thread_shares_no_pool_with_the_shards() {
+        let (sender, mut pools) = crate::mailbox::channel();
+        let report = move || async move { _ = sender.send(blocking(|| POOL.get()).await) };
+        runtime::run_auxiliary("auxiliary", report).unwrap();
+        let pool = runtime::block_on_test(pools.recv()).flatten().unwrap();
+        assert!(!std::ptr::eq(pool, &Group::current().general));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use super::Handle;
 use super::startup::unless_ending;
 use crate::shard::{Ending, Shard};
+use corelog_ring::process::limits::proc_field;
 use corelog_ring::process::notify::NotifySocket;
 use corelog_ring::{fs, runtime};
 use std::io::ErrorKind;
@@ -60,10 +61,7 @@ async fn report_flush(socket: &NotifySocket) {
 }
 
 fn unwritten_mib(meminfo: &str) -> Option<u64> {
-    let kib = |name: &str| -> Option<u64> {
-        meminfo.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
-    };
-    Some((kib("Dirty:")? + kib("Writeback:")?) >> 10)
+    Some((proc_field(meminfo, "Dirty:")? + proc_field(meminfo, "Writeback:")?) >> 10)
 }
 
 /// Only a new low of the machine's unwritten pages is progress, so other writers cannot keep a hung stop alive.

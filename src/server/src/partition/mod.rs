@@ -12,6 +12,8 @@
 mod acks;
 mod append;
 mod ask;
+mod backlog;
+mod check_load;
 mod checks;
 mod clean;
 mod compacted;

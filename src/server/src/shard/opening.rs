@@ -15,6 +15,8 @@ use corelog_ring::{errno, runtime};
 use std::rc::Rc;
 use std::sync::Arc;
 
+const LOGS_PER_TURN: usize = 128;
+
 /// A partition of which this node has a replica.
 pub(super) type Gained = (TopicIdPartition, TopicPartition, Arc<PartitionRegistration>);
 
@@ -27,16 +29,16 @@ pub fn wanted_logs(shard: &Shard, image: &MetadataImage) -> Vec<Wanted> {
     let is_wanted =
         |(_, name, r): &Gained| r.replicas.contains(&node) && !shard.shared.lacks_remote_tier(image, &name.topic);
     let here = all.changed_partitions(image).filter(is_wanted).collect();
-    with_settings(shard, image, here)
-        .into_iter()
-        .map(|(gained, settings)| wanted_log(shard, &gained, &settings))
-        .collect()
+    with_settings(shard, image, here).map(|(gained, settings)| wanted_log(shard, &gained, &settings)).collect()
 }
 
-/// Opens logs side by side on the blocking pool, those that are not open already.
+/// Opens logs side by side on the threads of their disks, those that are not open already.
 pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: Vec<Gained>) {
     let mut opening = Vec::new();
-    for (gained, settings) in with_settings(shard, image, gained) {
+    for (step, (gained, settings)) in (1..).zip(with_settings(shard, image, gained)) {
+        if step % LOGS_PER_TURN == 0 {
+            runtime::yield_now().await;
+        }
         if shard.shared.log_dirs.is_missing(&gained.0) {
             // The start told how many there are.
             shard.replicas.set_offline(gained.0);
@@ -58,10 +60,13 @@ pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: 
         let (dirs, now) = (shard.shared.log_dirs.clone(), shard.now());
         let had_fault = shard.shared.replica_faults.get(&gained.0).is_some();
         let open = if had_fault { LogDirs::reopen } else { LogDirs::open_or_create };
-        let open = runtime::blocking(move || open(&dirs, &wanted, now));
+        let open = dirs.choose_disk(&wanted).run_open(move || open(&dirs, &wanted, now));
         opening.push((gained, settings, open));
     }
-    for (gained, settings, open) in opening {
+    for (step, (gained, settings, open)) in (1..).zip(opening) {
+        if step % LOGS_PER_TURN == 0 {
+            runtime::yield_now().await;
+        }
         match open.await {
             Ok(log) => insert(shard, gained, &settings, log),
             Err(e) => open_failed(shard, gained.0, &gained.1, &e),
@@ -92,15 +97,19 @@ pub(super) async fn reopen_logs(shard: Rc<Shard>) -> bool {
 }
 
 /// With each the settings of its topic, resolved once per topic: the partitions of one stand together.
-fn with_settings(shard: &Shard, image: &MetadataImage, gained: Vec<Gained>) -> Vec<(Gained, Rc<TopicConfig>)> {
+fn with_settings(
+    shard: &Shard,
+    image: &MetadataImage,
+    gained: Vec<Gained>,
+) -> impl Iterator<Item = (Gained, Rc<TopicConfig>)> {
     let mut last: Option<(TopicIdPartition, Rc<TopicConfig>)> = None;
-    let with = |gained: Gained| {
+    let with = move |gained: Gained| {
         let known = last.as_ref().filter(|(id, _)| id.topic_id == gained.0.topic_id).map(|(_, s)| s.clone());
         let settings = known.unwrap_or_else(|| Rc::new(shard.topic_config(image, &gained.1.topic)));
         last = Some((gained.0, settings.clone()));
         (gained, settings)
     };
-    gained.into_iter().map(with).collect()
+    gained.into_iter().map(with)
 }
 
 fn wanted_log(shard: &Shard, (id, name, registration): &Gained, settings: &TopicConfig) -> Wanted {

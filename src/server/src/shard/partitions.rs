@@ -2,7 +2,7 @@
 
 use super::replication::admission;
 use super::{Produces, Shard, registry};
-use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition, prefetch_all};
+use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition, RequiredAcks, prefetch_all};
 use bytes::Bytes;
 use corelog_base::{ErrorCode, Instant, Now, TopicIdPartition};
 use corelog_log::{Access, AppendOrigin, Verification};
@@ -35,7 +35,7 @@ impl Shard {
     }
 
     /// The ordered step of a client's produce.
-    pub fn append(self: &Rc<Self>, id: &TopicIdPartition, ask: AppendAsk, now: Now) -> Appending {
+    pub fn append(self: &Rc<Self>, id: &TopicIdPartition, mut ask: AppendAsk, now: Now) -> Appending {
         let header = BatchHeader::of(&ask.records).copied();
         let refuse = |error| {
             admission::note_outcome(self, id, header, error, now.mono);
@@ -50,6 +50,13 @@ impl Shard {
             && let Some(refused) = admission::refusal(self, &partition, header, now.mono)
         {
             return refused;
+        }
+        let has_room = partition.charge_backlog(&mut ask.records, self.shared.log_dirs.dirs().len());
+        // With acks=0 the producer would not send the batch again.
+        if !has_room && ask.acks != RequiredAcks::None && partition.leads().is_some() {
+            let name = &partition.name;
+            tracing::warn!(topic = %name.topic, partition = %name, "refusing writes: the log dir's backlog is full");
+            return refuse(ErrorCode::KafkaStorageError);
         }
         let bytes = ask.records.len();
         self.placement.meter.record(&partition, bytes);
@@ -94,16 +101,17 @@ impl Shard {
     /// Goes through the appends of a partition that wait for a check: those that take long are checked on the blocking
     /// pool, one after the other.
     async fn check_in_order(self: Rc<Self>, partition: Rc<Partition>) {
-        while let Some(queued) = partition.next_queued() {
+        while let Some(mut queued) = partition.next_queued() {
             let header = queued.header();
             if let Some(refused) = admission::refusal(&self, &partition, header, self.now().mono) {
                 queued.tell(refused);
                 continue;
             }
-            let appending = match partition.begin_check(&queued, self.now()) {
+            let step = partition.check_queued(&mut queued, self.now()).await;
+            let was_checked_here = matches!(step, CheckStep::Done(_));
+            let appending = match step {
                 CheckStep::Done(appending) => appending,
-                CheckStep::Elsewhere(check) => {
-                    let checked = runtime::blocking_for_requests(move || check.run()).await;
+                CheckStep::Checked(checked) => {
                     let refusal = match &checked {
                         Ok(checked) => registry::refusal(&self, &partition, checked, queued.deadline()).await,
                         Err(_) => None,
@@ -114,7 +122,9 @@ impl Shard {
             admission::note_outcome(&self, &partition.id, header, appending.error(), self.now().mono);
             self.note_append(&partition, &appending, queued.bytes());
             queued.tell(appending);
-            runtime::yield_now().await;
+            if was_checked_here {
+                runtime::yield_now().await;
+            }
         }
     }
 

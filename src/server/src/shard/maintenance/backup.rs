@@ -116,7 +116,7 @@ async fn try_stage(shard: &Rc<Shard>, id: Uuid) -> Result<Option<TimestampMs>, B
     let logs: Arc<[Captured]> = captured.into_iter().flatten().collect();
     for dir in all_dirs(&shard.shared.config) {
         let (path, logs, has_metadata) = (dir.clone(), logs.clone(), dir == shard.shared.config.metadata_log_dir);
-        match runtime::blocking(move || stage(&path, id, &logs, has_metadata)).await {
+        match runtime::Disk::of(&dir).run_open(move || stage(&path, id, &logs, has_metadata)).await {
             Ok(()) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(BackupError::HardLinks(dir, error)),

@@ -355,17 +355,13 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
     }
     let hold = plan_hold(shard, &id, dir.clone()).await.map_err(CleanError::Read)?;
     plan.hold = hold.unwrap_or_default();
-    let begun = shard.now().mono;
+    let (begun, disk) = (shard.now().mono, Disk::of(&dir));
     let mut round = Round::mapping_from(plan, unconfirmed.unwrap_or(first));
     let mut throttle = Throttle::new(config.io_max_bytes_per_second / config.threads.max(1) as f64);
     let upto = loop {
         let most = throttle.step_bytes(STEP_BYTES);
-        let (back, step) = runtime::blocking_in_background(move || {
-            let step = round.step(most);
-            (round, step)
-        })
-        .await;
-        round = back;
+        let step;
+        (step, round) = disk.run_in_background(move || (round.step(most), round)).await;
         let removed_before = round.stats().tombstones_removed_before;
         // A replica that begins to copy the log during the round may need the tombstones.
         let is_outdated = hold.is_none() && removed_before > Offset::ZERO && must_hold(shard, &id);
@@ -381,17 +377,17 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
             }
             (Ok(RoundStep::Swap(replacement)), Some(partition)) => {
                 if !swap(&partition, *replacement, end, round.stats()).await.map_err(CleanError::Write)? {
-                    return abandon(round).await;
+                    return abandon(disk, round).await;
                 }
             }
             (Ok(RoundStep::Done(upto)), Some(_)) => break upto,
             // Stopping, or the log is gone or truncated: the next start removes what is left, if this cannot.
             (Ok(RoundStep::Swap(replacement)), None) => {
-                runtime::blocking(move || drop(replacement.discard())).await;
+                disk.run(move || drop(replacement.discard())).await;
                 return Ok(false);
             }
-            (_, None) => return abandon(round).await,
-            (Err(error), _) => return abandon(round).await.and(Err(error)),
+            (_, None) => return abandon(disk, round).await,
+            (Err(error), _) => return abandon(disk, round).await.and(Err(error)),
         }
     };
     checkpoint_cleaned(&shard.shared, &name, &dir, upto).await?;
@@ -437,7 +433,7 @@ async fn swap(partition: &Rc<Partition>, replacement: Replacement, end: Offset, 
         gaps.segments.iter_mut().filter(|(base, _)| place(*base).is_some()).for_each(|(_, size)| *size = 0);
     });
     if let Err(error) = update.await {
-        return runtime::blocking(move || replacement.discard()).await.and(Err(error));
+        return partition.disk().run(move || replacement.discard()).await.and(Err(error));
     }
     let delay = Duration::from_millis(partition.with_log(|log| log.config().file_delete_delay_ms.unsigned_abs()));
     Ok(partition.replace_segments(replacement).await?.map(|removable| remove_after(removable, delay)).is_some())
@@ -459,8 +455,8 @@ async fn checkpoint_cleaned(
 }
 
 /// The outcome of a round that got nowhere.
-async fn abandon(round: Round) -> Result<bool, CleanError> {
-    if let Err(e) = runtime::blocking(move || round.abandon()).await {
+async fn abandon(disk: Disk, round: Round) -> Result<bool, CleanError> {
+    if let Err(e) = disk.run(move || round.abandon()).await {
         tracing::debug!(error = %e, "cannot remove the log cleaner's temporary files; the next start removes them");
     }
     Ok(false)

@@ -25,9 +25,11 @@ async fn repair_indexes(shard: Rc<Shard>, id: TopicIdPartition, lease: Lease) {
 /// Writes one segment's indexes anew. True when there may be more to do.
 async fn repair_segment(shard: &Rc<Shard>, id: TopicIdPartition) -> bool {
     let open = || shard.partition(&id).filter(|_| !shard.is_stopping());
-    let Some(job) = open().and_then(|partition| partition.with_log(|log| log.begin_mend())) else { return false };
+    let Some((job, disk)) = open().and_then(|it| Some((it.with_log(|log| log.begin_mend())?, it.disk()))) else {
+        return false;
+    };
     // The partition is not held meanwhile: it may be closed or deleted.
-    let (done, job) = runtime::blocking_in_background(move || (job.run(), job)).await;
+    let (done, job) = disk.run_in_background(move || (job.run(), job)).await;
     let Some(partition) = open() else { return false };
     let (name, base) = (partition.name.clone(), job.base());
     let (mended, failed) = match done {
@@ -57,7 +59,7 @@ async fn repair_segment(shard: &Rc<Shard>, id: TopicIdPartition) -> bool {
         Some(e) => disk_failed(shard, &partition, &e),
     }
     if let Some(job) = void
-        && let Err(e) = runtime::blocking(move || job.remove()).await
+        && let Err(e) = disk.run(move || job.remove()).await
     {
         tracing::debug!(
             topic = %name.topic, partition = %name, error = %e,

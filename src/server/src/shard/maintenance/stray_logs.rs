@@ -285,10 +285,11 @@ async fn evidence(
 }
 
 async fn compare(shard: &Shard, stray: PathBuf, log: ComparedLog) -> io::Result<Compared> {
-    let mut comparison = runtime::blocking(move || Comparison::open(&stray, log)).await?;
+    let disk = Disk::of(&stray);
+    let mut comparison = disk.run(move || Comparison::open(&stray, log)).await?;
     while !shard.is_stopping() {
         let result;
-        (result, comparison) = runtime::blocking_in_background(move || (comparison.step(STEP_BYTES), comparison)).await;
+        (result, comparison) = disk.run_in_background(move || (comparison.step(STEP_BYTES), comparison)).await;
         if let Some(compared) = result? {
             return Ok(compared);
         }

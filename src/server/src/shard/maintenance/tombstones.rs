@@ -72,9 +72,9 @@ pub(super) async fn plan_hold(
     dir: Arc<Path>,
 ) -> io::Result<Option<TombstoneHold>> {
     let Some(member) = shard.shared.config.member.as_ref().filter(|_| must_hold(shard, id)) else { return Ok(None) };
-    let (shared, ms) = (shard.shared.clone(), member.tombstone_hold_max_ms);
+    let (shared, ms, disk) = (shard.shared.clone(), member.tombstone_hold_max_ms, runtime::Disk::of(&dir));
     let budget = move || fs::free_and_total_bytes(&dir).map(|(free, _)| shared.held_tombstones.budget(&dir, free));
-    runtime::blocking(budget).await.map(|bytes| Some(TombstoneHold { ms, bytes }))
+    disk.run(budget).await.map(|bytes| Some(TombstoneHold { ms, bytes }))
 }
 
 pub(in crate::shard) fn compaction_of(shared: &SharedServices, partition: &Partition) -> Compaction {

@@ -78,7 +78,7 @@ impl Manager {
         logs.copy_quota.charge(upload.source.size.into(), rate());
 
         self.metadata.require_owner(self.metadata.check_interval()).await?;
-        let (files, upload) = runtime::blocking(move || (upload.source.read(), upload)).await;
+        let (files, upload) = runtime::Disk::of(&upload.source.dir).run(move || (upload.source.read(), upload)).await;
         if !self.is_wanted(&upload).await {
             return Ok(false);
         }

@@ -31,6 +31,8 @@ use std::time::Duration;
 const YIELD_AFTER_BYTES: usize = 256 << 10;
 /// The next fetch goes without the partitions whose disk takes longer.
 const WRITE_WAIT_MAX: Duration = Duration::from_millis(100);
+/// The same for a write to the page cache, if the partitions of other log directories may be waiting.
+const SLOW_DISK_WAIT_MAX: Duration = Duration::from_millis(10);
 /// Errors are normal while metadata spreads. So many in a row take over two seconds.
 const FAILURES_BEFORE_WARNING: u32 = 10;
 
@@ -51,7 +53,7 @@ pub(super) struct Unfinished {
 impl Unfinished {
     pub(super) async fn finish(self, shard: &Rc<Shard>, connection: &mut Connection) -> Result<(), PeerError> {
         if !self.writing.is_empty() {
-            or(until_written(shard, self.writing), runtime::sleep(WRITE_WAIT_MAX)).await;
+            or(until_written(shard, &self.writing), until_overdue(shard, &self.writing)).await;
         }
         if self.out_of_range.is_empty() {
             Ok(())
@@ -136,7 +138,9 @@ impl Fetcher {
         }
         let (epoch, end_offset) = (LeaderEpoch(data.diverging_epoch.epoch), Offset(data.diverging_epoch.end_offset));
         let compaction = reported_compaction(&data);
-        let records = if let Some(Records::Bytes(records)) = data.records { records } else { Bytes::new() };
+        let mut records = if let Some(Records::Bytes(records)) = data.records { records } else { Bytes::new() };
+        // A full backlog refuses nothing here: the partition is not fetched again before these are written.
+        partition.charge_backlog(&mut records, shard.shared.log_dirs.dirs().len());
         let leader = LeaderOffsets {
             high_watermark: Offset(data.high_watermark),
             log_start: Offset(data.log_start_offset),
@@ -228,11 +232,22 @@ pub(super) fn truncate_to_leader(shard: &Rc<Shard>, partition: Rc<Partition>, tr
     start_truncation(shard, partition, (truncation, disposal), None);
 }
 
-async fn until_written(shard: &Shard, ids: Vec<TopicIdPartition>) {
+async fn until_overdue(shard: &Shard, ids: &[TopicIdPartition]) {
+    let deadline = shard.now().mono.plus(WRITE_WAIT_MAX);
+    if shard.shared.log_dirs.dirs().len() > 1 {
+        runtime::sleep(SLOW_DISK_WAIT_MAX).await;
+        if ids.iter().filter_map(|id| shard.partition(id)).any(|it| it.written_offset() < it.end_offset()) {
+            return;
+        }
+    }
+    runtime::sleep_until(deadline).await;
+}
+
+async fn until_written(shard: &Shard, ids: &[TopicIdPartition]) {
     let changed = Rc::new(Event::default());
     let watch = Watch::notifying(changed.clone());
     for id in ids {
-        while let Some(partition) = shard.partition(&id).filter(|partition| partition.fetch_position().is_none()) {
+        while let Some(partition) = shard.partition(id).filter(|partition| partition.fetch_position().is_none()) {
             watch.take_changed();
             partition.write_watches.add(&watch, 0);
             drop(partition);

@@ -1,0 +1,78 @@
+//! Back pressure per log directory.
+//!
+//! A batch keeps its whole frame in the receive budget until it is written, and all disks share that budget. So batches for a
+//! disk that is behind are copied out of their frames, and charged to the disk. Their producers are held back by the limits
+//! of their own connections, and refused once the disk's share of the memory is full.
+
+use super::Partition;
+use bytes::Bytes;
+use corelog_log::directories::health::DirHealth;
+use corelog_ring::process::limits;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// A healthy disk has a short backlog at each roll, which is not worth a copy.
+const UNCOPIED_BYTES_MAX: usize = 4 << 20;
+/// The backlogs of all log directories take one such part of the memory.
+const MEMORY_PARTS: usize = 8;
+
+/// Counts in the backlog until the last slice of it is dropped.
+struct Charged {
+    records: Bytes,
+    dir: DirHealth,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.records
+    }
+}
+
+impl Drop for Charged {
+    fn drop(&mut self) {
+        self.dir.backlog_bytes().fetch_sub(self.records.len(), Relaxed);
+    }
+}
+
+impl Partition {
+    /// Charges `records` to the log directory if that is behind. False if its backlog is full: they then stay in their frame.
+    /// `dirs` is the number of log directories. A single one has no other disk to protect.
+    #[inline]
+    pub fn charge_backlog(&self, records: &mut Bytes, dirs: usize) -> bool {
+        if dirs < 2 || records.is_empty() {
+            return true;
+        }
+        let state = self.state.borrow();
+        let dir = state.log.health();
+        !dir.has_waiting_writes() || charge(dir, records, limits::part_of_memory(MEMORY_PARTS * dirs))
+    }
+}
+
+fn charge(dir: &DirHealth, records: &mut Bytes, bytes_max: usize) -> bool {
+    if dir.backlog_bytes().load(Relaxed) >= bytes_max {
+        return false;
+    }
+    let before = dir.backlog_bytes().fetch_add(records.len(), Relaxed);
+    let kept = if before < UNCOPIED_BYTES_MAX.min(bytes_max / 2) {
+        std::mem::take(records)
+    } else {
+        Bytes::copy_from_slice(records)
+    };
+    *records = Bytes::from_owner(Charged { records: kept, dir: dir.clone() });
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backlog_keeps_few_frames_and_is_bounded_until_it_is_written() {
+        let (dir, frames) = (DirHealth::default(), Vec::from_iter((0..12).map(|n| Bytes::from(vec![n; 1 << 20]))));
+        let mut batches = frames.clone();
+        batches.retain_mut(|records| charge(&dir, records, 10 << 20));
+        assert!(batches == frames[..10]);
+        assert_eq!(frames.iter().filter(|frame| !frame.is_unique()).count(), UNCOPIED_BYTES_MAX >> 20);
+        drop(batches);
+        assert_eq!(dir.backlog_bytes().load(Relaxed), 0);
+    }
+}
