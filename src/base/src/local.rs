@@ -215,11 +215,21 @@ impl Wake for SharedWaker {
 
 /// Runs futures side by side: all are polled from the first poll on, the answers come in the
 /// order of the futures.
-pub async fn join_all<F: Future + Unpin>(mut futures: Vec<F>) -> Vec<F::Output> {
+pub fn join_all<F: Future + Unpin>(futures: Vec<F>) -> impl Future<Output = Vec<F::Output>> {
+    let shares_waker = futures.len() > DIRECT_WAKERS_MAX;
+    join(futures, shares_waker)
+}
+
+/// As [`join_all`], for a task that keeps many joins waiting: each holds only one clone of its waker.
+pub fn join_all_with_one_waker<F: Future + Unpin>(futures: Vec<F>) -> impl Future<Output = Vec<F::Output>> {
+    join(futures, true)
+}
+
+async fn join<F: Future + Unpin>(mut futures: Vec<F>, shares_waker: bool) -> Vec<F::Output> {
     let mut answers: Vec<Option<F::Output>> = futures.iter().map(|_| None).collect();
     let mut last_shared = sync::Weak::new();
     std::future::poll_fn(|cx| {
-        let shared = (futures.len() > DIRECT_WAKERS_MAX).then(|| SharedWaker::for_task(cx.waker(), &mut last_shared));
+        let shared = shares_waker.then(|| SharedWaker::for_task(cx.waker(), &mut last_shared));
         let cx = &mut Context::from_waker(shared.as_ref().unwrap_or(cx.waker()));
         let mut waiting = false;
         for (future, answer) in futures.iter_mut().zip(answers.iter_mut()).filter(|(_, a)| a.is_none()) {

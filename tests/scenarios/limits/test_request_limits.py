@@ -268,3 +268,12 @@ def test_a_subscription_is_bounded_in_bytes(node):
     heartbeat = dict(GroupId="g", MemberId="m", RebalanceTimeoutMs=1000, TopicPartitions=[], SubscribedTopicNames=[f"t{n:999}" for n in range(4000)])
     response = node.connect("alice").ask(68, 1, **heartbeat)
     assert response["ErrorCode"] == 42 and "bytes in all" in response["ErrorMessage"]
+
+
+def test_markers_that_take_several_rounds_are_each_written_once_and_answered_in_place(node):
+    indexes = [0, 1, 99] * 400
+    markers = [{"ProducerId": producer, "Topics": [{"Name": "t", "PartitionIndexes": indexes}]} for producer in range(3)]
+    results = node.admin.ask(27, 1, Markers=markers)["Markers"]
+    assert [[partition["ErrorCode"] for partition in result["Topics"][0]["Partitions"]] for result in results] == [[0, 0, 3] * 400] * 3
+    ends = node.admin.ask(2, 5, ReplicaId=-1, Topics=[{"Name": "t", "Partitions": [{"PartitionIndex": index, "Timestamp": -1} for index in range(3)]}])
+    assert [partition["Offset"] for partition in ends["Topics"][0]["Partitions"]] == [1200, 1200, 0]

@@ -17,6 +17,7 @@ mod groups;
 mod limits;
 mod pace;
 mod quorum;
+mod rounds;
 mod security;
 mod service_topics;
 mod share;

@@ -41,6 +41,16 @@ impl Pace {
         }
     }
 
+    /// Collects `items`, each of which takes a short step to compute.
+    pub async fn collect<T>(items: impl Iterator<Item = T>) -> Vec<T> {
+        let (mut all, mut pace) = (Vec::with_capacity(items.size_hint().0), Self::default());
+        for item in items {
+            all.push(item);
+            pace.yield_if_due_at_step(all.len()).await;
+        }
+        all
+    }
+
     fn is_past(&mut self, slice: Duration, now: Instant) -> bool {
         now >= *self.slice_ends.get_or_insert(now.plus(slice))
     }

@@ -6,15 +6,25 @@
 use super::Partition;
 use super::append::Appending;
 use super::ask::AppendAsk;
+use super::check_load::CheckLoad;
 use super::error::append_outcome;
 use super::known_schemas::KnownSchemas;
 use corelog_base::local::{self, Sender};
 use corelog_base::{Instant, Now};
-use corelog_log::{AppendError, Check, Checked, Refusal};
+use corelog_log::{AppendError, Check, Checked, CompressionChoice, Refusal};
 use corelog_record::{BatchHeader, Compression};
+use corelog_ring::{clock, runtime};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::time::Duration;
+
+/// Queued batches share a job on the pool, because waking a thread costs more than checking a small batch.
+const BATCHES_PER_JOB_MAX: usize = 32;
+/// A job starts no further check after this time. That also bounds the memory of its results.
+const JOB_TIME_MAX: Duration = Duration::from_millis(1);
+
+type CheckResult = Result<Checked, AppendError>;
 
 /// Appends that wait for a check, theirs or another's.
 #[derive(Default)]
@@ -23,6 +33,7 @@ pub(super) struct Checks {
     running: Cell<bool>,
     due: Cell<bool>,
     too_long: TooLong,
+    load: CheckLoad,
     schemas: RefCell<Option<Rc<KnownSchemas>>>,
 }
 
@@ -68,14 +79,16 @@ pub struct QueuedAppend {
     tell: Sender<Appending>,
     /// It is known to take long.
     long: bool,
+    /// Set if it was checked in the job of an earlier batch.
+    checked: Option<Box<CheckResult>>,
 }
 
 /// What becomes of a queued append when its turn comes.
 pub enum CheckStep {
     /// Accepted or refused.
     Done(Appending),
-    /// To be run on another thread, then [`Partition::finish_check`].
-    Elsewhere(Check),
+    /// Checked on another thread; [`Partition::finish_check`] follows.
+    Checked(CheckResult),
 }
 
 impl QueuedAppend {
@@ -114,7 +127,7 @@ impl Partition {
     /// Lets an append wait for its turn.
     pub(super) fn queue_append(&self, ask: AppendAsk, long: bool) -> Appending {
         let (tell, told) = local::oneshot();
-        self.checks.queue.borrow_mut().push_back(QueuedAppend { ask, tell, long });
+        self.checks.queue.borrow_mut().push_back(QueuedAppend { ask, tell, long, checked: None });
         if !self.checks.running.replace(true) {
             self.checks.due.set(true);
         }
@@ -135,19 +148,43 @@ impl Partition {
     }
 
     /// Begins with a queued append: what is quickly checked is done at once.
-    pub fn begin_check(&self, queued: &QueuedAppend, now: Now) -> CheckStep {
-        let quick = if queued.long { None } else { self.begin_append(&queued.ask, now) };
-        quick.map_or_else(
-            || {
-                let records = queued.ask.records.clone();
-                CheckStep::Elsewhere(self.with_log(|log| log.check_elsewhere(records, now.wall)))
-            },
-            CheckStep::Done,
-        )
+    pub async fn check_queued(&self, queued: &mut QueuedAppend, now: Now) -> CheckStep {
+        if let Some(checked) = queued.checked.take() {
+            return match self.may_append_ask(&queued.ask) {
+                Ok(()) => CheckStep::Checked(*checked),
+                Err(refused) => CheckStep::Done(Appending::failed(refused)),
+            };
+        }
+        if !queued.long
+            && let Some(appending) = self.begin_append(&queued.ask, now)
+        {
+            return CheckStep::Done(appending);
+        }
+        CheckStep::Checked(self.check_on_pool(queued, now).await)
+    }
+
+    /// Also checks some of the batches behind `queued`. They keep their places meanwhile: only the caller takes from the queue.
+    async fn check_on_pool(&self, queued: &QueuedAppend, now: Now) -> CheckResult {
+        let check = |it: &QueuedAppend| self.with_log(|log| log.check_elsewhere(it.ask.records.clone(), now.wall));
+        let first = check(queued);
+        let later: Vec<Check> = self.checks.queue.borrow().iter().take(BATCHES_PER_JOB_MAX - 1).map(check).collect();
+        let job = runtime::blocking_for_requests(move || {
+            let began = clock::mono();
+            let first = first.run();
+            let in_time = later.into_iter().take_while(|_| clock::mono().since(began) < JOB_TIME_MAX);
+            let later: Vec<_> = in_time.map(Check::run).collect();
+            (first, later, clock::mono().since(began))
+        });
+        let (first, later, took) = job.await;
+        self.checks.load.record(took, now.mono);
+        for (queued, checked) in self.checks.queue.borrow_mut().iter_mut().zip(later) {
+            queued.checked = Some(Box::new(checked));
+        }
+        first
     }
 
     /// Appends what was checked elsewhere.
-    pub fn finish_check(&self, queued: &QueuedAppend, checked: Result<Checked, AppendError>, now: Now) -> Appending {
+    pub fn finish_check(&self, queued: &QueuedAppend, checked: CheckResult, now: Now) -> Appending {
         match checked {
             // The check took its time: whether this node leads is asked again.
             Ok(checked) => match self.may_append_ask(&queued.ask) {
@@ -174,7 +211,15 @@ impl Partition {
         if (ask.is_deferred && !ask.is_cheap()) || self.checks.too_long.predicts(ask.records.len()) {
             return None;
         }
+        let is_costly = self.with_log(|log| is_costly(&ask.records, log.config().compression));
+        if is_costly && self.checks.load.is_hot(now.mono) {
+            return None;
+        }
+        let began = is_costly.then(clock::mono);
         let checked = self.with_log(|log| log.check(&ask.records, now.wall));
+        if let Some(began) = began {
+            self.checks.load.record(clock::mono().since(began), now.mono);
+        }
         match checked {
             Ok(checked) if !self.checks.knows_schemas(&checked) => None,
             Ok(checked) => Some(self.append_checked(ask, checked, now)),
@@ -183,6 +228,19 @@ impl Partition {
                 self.checks.too_long.note(ask.records.len());
                 None
             }
+        }
+    }
+}
+
+/// Whether the check uses a slow codec or compresses. Other checks are not worth reading the clock for.
+fn is_costly(records: &[u8], stored: CompressionChoice) -> bool {
+    let sent = BatchHeader::of(records).and_then(|header| header.compression());
+    match stored {
+        CompressionChoice::Gzip | CompressionChoice::Zstd => true,
+        CompressionChoice::Lz4 => sent != Some(Compression::Lz4),
+        CompressionChoice::Snappy => sent != Some(Compression::Snappy),
+        CompressionChoice::Producer | CompressionChoice::Uncompressed => {
+            matches!(sent, Some(Compression::Gzip | Compression::Zstd))
         }
     }
 }
@@ -200,6 +258,41 @@ impl AppendAsk {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::partition::RequiredAcks;
+    use crate::partition::tests::{ask, now, partition};
+    use corelog_base::Offset;
+    use corelog_log::LogConfig;
+
+    #[test]
+    fn a_hot_partition_is_checked_off_the_core_and_each_batch_gets_its_own_result() {
+        runtime::block_on_test(async {
+            let dir = tempfile::tempdir().unwrap();
+            let partition = partition(dir.path(), i64::MAX);
+            partition.reconfigure(LogConfig { compression: CompressionChoice::Gzip, ..LogConfig::default() }.into(), 1);
+            // `now` stands still, so the checks add up.
+            let is_queued = |_: &i64| partition.append(ask(RequiredAcks::Leader), now()).is_queued();
+            let mut offset = (0..100_000).find(is_queued).expect("it becomes hot");
+            assert!(offset > 0);
+            let is_truncated = |index: usize| index % 3 == 1;
+            for index in 1..100 {
+                let mut ask = ask(RequiredAcks::Leader);
+                ask.records.truncate(ask.records.len() - usize::from(is_truncated(index)));
+                partition.append(ask, now());
+            }
+            for index in 0..100 {
+                let mut queued = partition.next_queued().unwrap();
+                let CheckStep::Checked(checked) = partition.check_queued(&mut queued, now()).await else {
+                    panic!("checked on the core")
+                };
+                let base_offset = partition.finish_check(&queued, checked, now()).base_offset();
+                assert_eq!(base_offset, Offset(if is_truncated(index) { -1 } else { offset }));
+                offset += i64::from(!is_truncated(index));
+            }
+            assert!(partition.next_queued().is_none());
+            let later = Now { mono: now().mono.plus_ms(1_000), ..now() };
+            assert!(partition.append(ask(RequiredAcks::Leader), later).is_accepted());
+        });
+    }
 
     #[test]
     fn a_long_check_sends_only_similar_batches_off_the_core_and_only_for_a_while() {

@@ -18,11 +18,11 @@ use std::sync::Arc;
 
 const NODE: BrokerId = BrokerId(1);
 
-fn now() -> Now {
+pub(super) fn now() -> Now {
     Now { mono: Instant(0), wall: TimestampMs(1_700_000_000_000) }
 }
 
-fn partition(dir: &Path, flush_messages: i64) -> Rc<Partition> {
+pub(super) fn partition(dir: &Path, flush_messages: i64) -> Rc<Partition> {
     let name = TopicPartition::new("t", 0);
     let config = LogConfig { flush_messages, ..LogConfig::default() };
     let recovery = Recovery { clean: true, recovery_point: Offset(0), log_start: Offset(0) };
@@ -35,10 +35,10 @@ fn partition(dir: &Path, flush_messages: i64) -> Rc<Partition> {
     Rc::new(partition)
 }
 
-fn produce(partition: &Partition, acks: RequiredAcks) -> Appending {
+pub(super) fn ask(acks: RequiredAcks) -> AppendAsk {
     let mut batch = BatchBuilder::new(Offset(0));
     batch.append(now().wall, None, Some(b"value"), &[]);
-    let ask = AppendAsk {
+    AppendAsk {
         is_deferred: false,
         record_errors_max: u16::MAX,
         records: batch.build(),
@@ -46,8 +46,11 @@ fn produce(partition: &Partition, acks: RequiredAcks) -> Appending {
         deadline: Instant(u64::MAX),
         version: 11,
         verification: Verification::Off,
-    };
-    let appending = partition.append(ask, now());
+    }
+}
+
+fn produce(partition: &Partition, acks: RequiredAcks) -> Appending {
+    let appending = partition.append(ask(acks), now());
     assert!(appending.is_accepted());
     appending
 }

@@ -70,7 +70,9 @@ impl MetadataWriter {
         let log = self.log.borrow_mut().take();
         let Some(mut log) = log else { return Err(ErrorCode::NotController) };
         let circumstances = Circumstances::new(shard.now(), log.next_offset());
-        let decision = decide(&shard.image(), &circumstances);
+        let image = shard.image();
+        // A client chooses what a decision costs, and this core also serves partitions.
+        let decision = runtime::blocking_for_requests(move || decide(&image, &circumstances)).await;
         if decision.records.is_empty() {
             *self.log.borrow_mut() = Some(log);
             return Ok(decision.response);

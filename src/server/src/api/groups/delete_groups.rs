@@ -44,7 +44,7 @@ async fn delete_progress(ctx: &Rc<RequestContext>, groups: &mut Vec<Str>) -> Res
         let group: Arc<str> = Arc::from(&*id);
         let kept: Partitioned = ask(ctx, &group, Request::ShareDelete(group.clone(), None)).await?;
         let error = match kept {
-            Ok(partitions) => share_progress::delete(ctx, &group, partitions).await.iter().find_map(|(_, it)| it.err()),
+            Ok(partitions) => share_progress::delete(ctx, &group, partitions).await.into_values().find_map(Result::err),
             // It may be a share group, whose progress would stay for ever.
             Err(error @ (ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress)) => Some(error),
             // Who is no share group, or has members, is told so when it is deleted.

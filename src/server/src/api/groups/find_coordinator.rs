@@ -3,6 +3,7 @@
 
 use crate::api::RequestContext;
 use crate::api::coordinate::partition_of;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use crate::shard::Hosted;
 use corelog_base::{BrokerId, ErrorCode};
@@ -29,7 +30,8 @@ pub async fn handle(ctx: &RequestContext, request: FindCoordinatorRequest) -> Re
         let found = request.coordinator_keys.iter().map(|key| find(ctx, request.key_type, key));
         // Kafka tells the codes alone, but where the whole request is wrong.
         let told = if (GROUP..=SHARE).contains(&request.key_type) { "" } else { MALFORMED };
-        let coordinators = found.map(|found| Coordinator { error_message: Some(told.into()), ..found }).collect();
+        let coordinators =
+            Pace::collect(found.map(|found| Coordinator { error_message: Some(told.into()), ..found })).await;
         return Ok(FindCoordinatorResponse { coordinators, ..FindCoordinatorResponse::default() });
     }
     let found = find(ctx, request.key_type, &request.key);

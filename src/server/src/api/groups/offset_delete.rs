@@ -3,6 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::by_topic::merge_topics;
 use crate::api::coordinate::ask;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use corelog_base::ErrorCode;
 use corelog_coordinator::group::Request;
@@ -15,7 +16,9 @@ use corelog_protocol::messages::offset_delete_response::{
 pub async fn handle(ctx: &RequestContext, mut request: OffsetDeleteRequest) -> Result<OffsetDeleteResponse, Close> {
     let image = ctx.shard.image();
     let mut unknown: Vec<OffsetDeleteResponseTopic> = Vec::new();
-    for topic in &mut request.topics {
+    let mut pace = Pace::default();
+    for (step, topic) in request.topics.iter_mut().enumerate() {
+        pace.yield_if_due_at_step(step).await;
         let known = image.topic_by_name(&topic.name);
         let exists = |index: i32| known.is_some_and(|topic| topic.partition(index).is_some());
         let missing = topic.partitions.iter().filter(|partition| !exists(partition.partition_index));

@@ -2,6 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::coordinate::ask;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use crate::api::share::share_progress;
 use corelog_base::{ErrorCode, Uuid};
@@ -33,7 +34,7 @@ pub async fn handle(
         let outcome = match id {
             None => Err(ErrorCode::UnknownTopicOrPartition),
             // Nothing is kept of it: nothing is to be deleted.
-            Some(id) => results.iter().find(|(other, _)| *other == id).map_or(Ok(()), |(_, outcome)| *outcome),
+            Some(id) => results.get(&id).copied().unwrap_or(Ok(())),
         };
         DeleteShareGroupOffsetsResponseTopic {
             topic_name: topic.topic_name.clone(),
@@ -42,5 +43,5 @@ pub async fn handle(
             ..Default::default()
         }
     });
-    Ok(DeleteShareGroupOffsetsResponse { responses: responses.collect(), ..Default::default() })
+    Ok(DeleteShareGroupOffsetsResponse { responses: Pace::collect(responses).await, ..Default::default() })
 }

@@ -3,14 +3,15 @@
 
 use crate::api::RequestContext;
 use crate::api::coordinate::ask;
+use crate::api::rounds::join_in_rounds;
 use crate::shard::coordination::ask_share_coordinator_for_client;
-use corelog_base::local::{self, join_all};
+use corelog_base::local;
 use corelog_base::{ErrorCode, TopicIdPartition, Uuid};
 use corelog_coordinator::group::Request as GroupRequest;
 use corelog_coordinator::group::share::Initialize;
 use corelog_coordinator::share::{Answer, Key, Request};
 use corelog_ring::runtime;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ pub fn initialize(
         let asks = partitions.iter().map(|(topic_id, partition, offset)| {
             Request::Initialize(key(&group, *topic_id, *partition), epoch, *offset)
         });
-        let outcomes = ask_each(&ctx, asks.collect()).await;
+        let outcomes = ask_each(&ctx, asks).await;
         let error = outcomes.iter().find_map(|outcome| outcome.as_ref().err()).copied();
         let (mut begun, mut failed) = (Vec::new(), Vec::new());
         let results = || partitions.iter().zip(&outcomes);
@@ -59,28 +60,23 @@ pub async fn delete(
     ctx: &Rc<RequestContext>,
     group: &Arc<str>,
     partitions: Vec<(Uuid, i32)>,
-) -> Vec<(Uuid, Result<(), ErrorCode>)> {
+) -> BTreeMap<Uuid, Result<(), ErrorCode>> {
     let (sender, receiver) = local::oneshot();
     let (ctx, group) = (ctx.clone(), group.clone());
     runtime::spawn(async move {
         let asks = partitions.iter().map(|(topic_id, partition)| Request::Delete(key(&group, *topic_id, *partition)));
-        let outcomes = ask_each(&ctx, asks.collect()).await;
-        let topics: BTreeSet<Uuid> = partitions.iter().map(|(topic, _)| *topic).collect();
-        let mut results = Vec::with_capacity(topics.len());
-        let mut done = BTreeSet::new();
-        for topic in topics {
-            let of_topic = partitions.iter().zip(&outcomes).filter(|((other, _), _)| *other == topic);
-            let error = of_topic.filter_map(|(_, outcome)| outcome.as_ref().err().copied()).next();
-            if error.is_none() {
-                done.insert(topic);
-            }
-            results.push((topic, error.map_or(Ok(()), Err)));
+        let outcomes = ask_each(&ctx, asks).await;
+        let mut results = BTreeMap::new();
+        for ((topic, _), outcome) in partitions.iter().zip(outcomes) {
+            let result = results.entry(*topic).or_insert(outcome);
+            *result = result.and(outcome);
         }
+        let done: BTreeSet<Uuid> = results.iter().filter(|(_, result)| result.is_ok()).map(|(id, _)| *id).collect();
         if !done.is_empty() {
             let told: Result<Result<(), ErrorCode>, _> =
                 ask(&ctx, &group, GroupRequest::ShareDeleted(group.clone(), done)).await;
             if let Err(error) = told.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)) {
-                results.iter_mut().for_each(|(_, result)| *result = Err(error));
+                results.values_mut().for_each(|result| *result = Err(error));
             }
         }
         sender.send(results);
@@ -94,12 +90,12 @@ fn key(group: &str, topic_id: Uuid, partition: i32) -> Key {
 }
 
 /// Asks for each share partition; asks again while its coordinator is loading or its topic is being created.
-async fn ask_each(ctx: &RequestContext, requests: Vec<Request>) -> Vec<Result<(), ErrorCode>> {
+async fn ask_each(ctx: &RequestContext, requests: impl Iterator<Item = Request>) -> Vec<Result<(), ErrorCode>> {
     let (shard, arrival) = (&ctx.shard, ctx.now.mono);
-    let asked = requests.into_iter().map(|request| Box::pin(ask_share_coordinator_for_client(shard, request, arrival)));
+    let asked = requests.map(|request| Box::pin(ask_share_coordinator_for_client(shard, request, arrival)));
     let outcome = |answer| match answer {
         Answer::Refused(refusal) => Err(refusal.error),
         Answer::Done | Answer::State(..) | Answer::Summary(_) => Ok(()),
     };
-    join_all(asked.collect()).await.into_iter().map(outcome).collect()
+    join_in_rounds(asked).await.into_iter().map(outcome).collect()
 }

@@ -2,8 +2,9 @@
 //! each may belong to another coordinator.
 
 use crate::api::RequestContext;
+use crate::api::pace::Pace;
+use crate::api::rounds::join_in_rounds;
 use crate::shard::coordination::ask_share_state;
-use corelog_base::local::join_all;
 use corelog_base::{ErrorCode, TopicIdPartition, Uuid};
 use corelog_coordinator::share::{Answer, Key, Refusal, Request};
 use corelog_protocol::Str;
@@ -48,19 +49,17 @@ pub async fn ask_each<'a, P: 'a>(
     if group.is_empty() || topics.clone().any(|(_, partitions)| partitions.is_empty()) {
         return Vec::new();
     }
-    let mut asked = Vec::new();
-    for (topic_id, partitions) in topics.clone() {
-        for partition in partitions {
-            let id = TopicIdPartition { topic_id, partition: index(partition) };
-            asked.push(ask(ctx, group, id, unknown.clone(), |key| request(key, partition)));
-        }
-    }
-    let mut answers = join_all(asked).await.into_iter();
+    let partitions = topics.clone().flat_map(|(topic_id, partitions)| partitions.iter().map(move |it| (topic_id, it)));
+    let asked = partitions.map(|(topic_id, partition)| {
+        let id = TopicIdPartition { topic_id, partition: index(partition) };
+        ask(ctx, group, id, unknown.clone(), |key| request(key, partition))
+    });
+    let mut answers = join_in_rounds(asked).await.into_iter();
     let of_topic = |(topic_id, partitions): (Uuid, &[P])| TopicAnswers {
         topic_id,
         answers: partitions.iter().map(&index).zip(&mut answers).collect(),
     };
-    topics.map(of_topic).collect()
+    Pace::collect(topics.map(of_topic)).await
 }
 
 fn ask(

@@ -3,7 +3,9 @@
 
 use crate::api::RequestContext;
 use crate::api::by_topic::merge_topics;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
+use crate::api::rounds::CALLS_PER_ROUND;
 use crate::router::{self, Item};
 use crate::shard::Shard;
 use crate::shard::log_dir_moves::is_cordoned;
@@ -13,6 +15,7 @@ use corelog_protocol::messages::alter_replica_log_dirs_request::AlterReplicaLogD
 use corelog_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsResponse,
 };
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -22,15 +25,17 @@ pub async fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> Result<AlterReplicaLogDirsResponse, Close> {
     let image = ctx.shard.image();
-    let (mut asked, mut items, mut codes) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut asked, mut items, mut slots) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut slot_by_id, mut pace) = (HashMap::new(), Pace::default());
     for dir in &request.dirs {
+        pace.yield_if_due().await;
         let path = PathBuf::from(&*dir.path);
         let target = target(&ctx.shard, &path);
         for topic in &dir.topics {
             let known = image.topic_by_name(&topic.name);
             asked.extend(Some(topic).filter(|topic| !topic.partitions.is_empty()));
             for &partition in &topic.partitions {
-                let slot = codes.len();
+                pace.yield_if_due_at_step(slots.len()).await;
                 let id = known.map(|t| TopicIdPartition { topic_id: t.id, partition });
                 let name = TopicPartition::new(&*topic.name, partition);
                 if let Ok(at) = target
@@ -39,20 +44,32 @@ pub async fn handle(
                 {
                     ctx.shard.shared.log_dirs.prefer(name, at);
                 }
-                codes.push(match (&target, id.filter(|id| image.partition(id).is_some())) {
-                    _ if is_too_long(&topic.name, partition) => Some(ErrorCode::InvalidTopicException),
-                    (Err(error), _) => Some(*error),
-                    (Ok(_), None) => Some(ErrorCode::UnknownTopicOrPartition),
+                slots.push(match (target, id.filter(|id| image.partition(id).is_some())) {
+                    _ if is_too_long(&topic.name, partition) => Err(ErrorCode::InvalidTopicException),
+                    (Err(error), _) => Err(error),
+                    (Ok(_), None) => Err(ErrorCode::UnknownTopicOrPartition),
                     (Ok(ask), Some(id)) => {
-                        items.push(Item { slot, id, ask: *ask });
-                        None
+                        // Only a partition's last target counts: each earlier one would start a move and cancel it.
+                        let slot = *slot_by_id.entry(id).or_insert(items.len());
+                        match items.get_mut(slot) {
+                            Some(earlier) => *earlier = Item { slot, id, ask },
+                            None => items.push(Item { slot, id, ask }),
+                        }
+                        Ok(slot)
                     }
                 });
             }
         }
     }
-    router::ask_into(&ctx.shard, items, &mut codes, move_here).await;
-    let mut codes = codes.into_iter().map(|code| code.unwrap_or(ErrorCode::ReplicaNotAvailable));
+    let mut started = vec![None; items.len()];
+    for round in items.chunks(CALLS_PER_ROUND) {
+        pace.yield_if_due().await;
+        router::ask_into(&ctx.shard, round.to_vec(), &mut started, move_here).await;
+    }
+    let mut codes = slots.into_iter().map(|slot| match slot {
+        Ok(slot) => started[slot].unwrap_or(ErrorCode::ReplicaNotAvailable),
+        Err(error) => error,
+    });
     let results = asked.into_iter().map(|topic| {
         let result = |(&partition_index, code): (_, ErrorCode)| AlterReplicaLogDirPartitionResult {
             partition_index,
@@ -61,7 +78,7 @@ pub async fn handle(
         (topic.name.clone(), topic.partitions.iter().zip(&mut codes).map(result).collect::<Vec<_>>())
     });
     let topic = |(topic_name, partitions)| AlterReplicaLogDirTopicResult { topic_name, partitions };
-    let results = merge_topics(results).into_iter().map(topic).collect();
+    let results = merge_topics(Pace::collect(results).await).into_iter().map(topic).collect();
     Ok(AlterReplicaLogDirsResponse { results, ..AlterReplicaLogDirsResponse::default() })
 }
 

@@ -3,6 +3,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::api::rounds::join_in_rounds;
 use crate::api::transactions::common::{add, fenced_as_known};
 use corelog_base::{ErrorCode, TopicPartition};
 use corelog_coordinator::transaction::AddKind;
@@ -28,15 +29,14 @@ pub async fn handle(
     request: AddPartitionsToTxnRequest,
 ) -> Result<AddPartitionsToTxnResponse, Close> {
     if ctx.api_version >= TRANSACTIONS_FROM {
-        // All are asked before the first answer is awaited.
-        let asked: Vec<_> = request.transactions.iter().map(|transaction| ask(ctx, transaction)).collect();
-        let mut results_by_transaction = Vec::with_capacity(asked.len());
-        for (transaction, asked) in request.transactions.iter().zip(asked) {
-            let told = if transaction.verify_only { &[][..] } else { &transaction.topics };
-            let topic_results = by_topic(asked.await?, told);
-            let transactional_id = transaction.transactional_id.clone();
-            results_by_transaction.push(AddPartitionsToTxnResult { transactional_id, topic_results });
-        }
+        let asked = request.transactions.iter().map(|transaction| {
+            Box::pin(async move {
+                let told = if transaction.verify_only { &[][..] } else { &transaction.topics };
+                let topic_results = by_topic(ask(ctx, transaction).await?, told);
+                Ok(AddPartitionsToTxnResult { transactional_id: transaction.transactional_id.clone(), topic_results })
+            })
+        });
+        let results_by_transaction = join_in_rounds(asked).await.into_iter().collect::<Result<_, Close>>()?;
         return Ok(AddPartitionsToTxnResponse { results_by_transaction, ..Default::default() });
     }
     let transaction = AddPartitionsToTxnTransaction {

@@ -2,9 +2,10 @@
 //! hanging transaction by an administrator (KIP-98, 664).
 
 use crate::api::RequestContext;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
+use crate::api::rounds::{CALLS_PER_ROUND, Rounds};
 use crate::shard::coordination::end_transaction_in;
-use corelog_base::local::join_all;
 use corelog_base::{ErrorCode, ProducerEpoch, ProducerId, TopicIdPartition};
 use corelog_coordinator::group::TxnEnd;
 use corelog_coordinator::transaction::bumps_epochs;
@@ -20,23 +21,45 @@ use std::collections::HashMap;
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: WriteTxnMarkersRequest) -> Result<WriteTxnMarkersResponse, Close> {
     let image = ctx.shard.image();
-    let ends: Vec<_> = request.markers.iter().map(|marker| (end_of(marker), known(&image, marker))).collect();
-    ctx.shard.placement.locations.until_settled(ends.iter().flat_map(|(_, known)| known).map(|(_, id)| *id)).await;
-    let asked: Vec<_> =
-        ends.into_iter().map(|(end, known)| Box::pin(end_transaction_in(&ctx.shard, end, known))).collect();
-    // All at once: each core has its part before any has answered.
-    let answers = join_all(asked).await;
-    let mut markers = Vec::with_capacity(answers.len());
-    for (marker, answers) in request.markers.iter().zip(answers) {
-        let mut result = failed(marker, ErrorCode::UnknownTopicOrPartition);
-        for ((topic, partition), error) in answers {
-            if let Some(place) = result.topics.get_mut(topic).and_then(|t| t.partitions.get_mut(partition)) {
-                place.error_code = error.code();
+    let (mut rounds, mut round, mut pace) = (Rounds::new(), Vec::new(), Pace::default());
+    let mut markers = Vec::with_capacity(request.markers.len());
+    for (index, marker) in request.markers.iter().enumerate() {
+        pace.yield_if_due_at_step(index).await;
+        markers.push(failed(marker, ErrorCode::UnknownTopicOrPartition));
+        for ((topic, partition), id) in known(&image, marker) {
+            if round.len() == CALLS_PER_ROUND {
+                rounds.run(write(ctx, &request, &round).await).await;
+                round.clear();
             }
+            round.push((Slot { marker: index, topic, partition }, id));
         }
-        markers.push(result);
+    }
+    for (slot, error) in rounds.finish(write(ctx, &request, &round).await).await.into_iter().flatten() {
+        markers[slot.marker].topics[slot.topic].partitions[slot.partition].error_code = error.code();
     }
     Ok(WriteTxnMarkersResponse { markers: merge_by_producer(markers) })
+}
+
+/// The indexes of a partition in the request.
+#[derive(Clone, Copy)]
+struct Slot {
+    marker: usize,
+    topic: usize,
+    partition: usize,
+}
+
+/// Returns one call for each marker. They must be polled at once, before a partition can move to another core.
+async fn write(
+    ctx: &RequestContext,
+    request: &WriteTxnMarkersRequest,
+    partitions: &[(Slot, TopicIdPartition)],
+) -> Vec<impl Future<Output = Vec<(Slot, ErrorCode)>> + Unpin + use<>> {
+    ctx.shard.placement.locations.until_settled(partitions.iter().map(|(_, id)| *id)).await;
+    let calls = partitions.chunk_by(|(a, _), (b, _)| a.marker == b.marker).map(|of_marker| {
+        let (first, _) = of_marker[0];
+        Box::pin(end_transaction_in(&ctx.shard, end_of(&request.markers[first.marker]), of_marker.to_vec()))
+    });
+    calls.collect()
 }
 
 /// A Java coordinator may send several markers of one producer and reads only one result per producer id. It would

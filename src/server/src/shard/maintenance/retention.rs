@@ -36,11 +36,18 @@ const MS_PER_DAY: i64 = 86_400_000;
 struct Passes(Rc<RefCell<BTreeMap<Option<usize>, BTreeSet<TopicIdPartition>>>>);
 
 impl Passes {
-    fn start(&self, shard: &Rc<Shard>, ids: Vec<TopicIdPartition>) {
-        for id in ids {
-            let dir = dir_number(shard, &id);
+    async fn start(&self, shard: &Rc<Shard>, ids: Vec<TopicIdPartition>) {
+        // A pass starts with all its logs, so that it writes the checkpoints only once.
+        let mut by_dir: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for (done, id) in (1..).zip(ids) {
+            by_dir.entry(dir_number(shard, &id)).or_default().insert(id);
+            if done % LOGS_PER_TURN == 0 {
+                runtime::yield_now().await;
+            }
+        }
+        for (dir, mut ids) in by_dir {
             let is_running = self.0.borrow().contains_key(&dir);
-            self.0.borrow_mut().entry(dir).or_default().insert(id);
+            self.0.borrow_mut().entry(dir).or_default().append(&mut ids);
             if !is_running {
                 runtime::spawn_background(Self(self.0.clone()).run(shard.clone(), dir)).detach();
             }
@@ -71,7 +78,7 @@ pub async fn enforce_retention(shard: Rc<Shard>) {
     let passes = Passes::default();
     while !shard.is_stopping() {
         let ids = shard.replicas.open().keys().copied().collect();
-        passes.start(&shard, ids);
+        passes.start(&shard, ids).await;
         shorten_metadata_log(&shard).await;
         let next = shard.now().mono.plus_ms(config.retention_check_interval_ms);
         shorten_compacted_until(&shard, &passes, next).await;
@@ -90,7 +97,7 @@ async fn shorten_compacted_until(shard: &Rc<Shard>, passes: &Passes, next: Insta
             // With newer metadata there may be one.
             or(runtime::sleep_until(next), shard.image_taken.listen()).await;
         } else {
-            passes.start(shard, ids);
+            passes.start(shard, ids).await;
         }
     }
 }
