@@ -222,6 +222,20 @@ BUGS = [
         "1",
     ),
     Bug(
+        "heartbeats wait for the first core",
+        "held-core",
+        "server/src/node/member/session.rs",
+        "is_unfenced || outcome.is_err()",
+        "false",
+    ),
+    Bug(
+        "heartbeats hide a stalled first core",
+        "held-core",
+        "server/src/node/member/session.rs",
+        "self.config.log_dir_stall_timeout",
+        "Duration::MAX",
+    ),
+    Bug(
         "an ISR change ignores broker epochs",
         "late-isr-change",
         "cluster/src/controller/partitions/alter_partition.rs",

@@ -27,6 +27,10 @@ enum Fault {
     Restart,
     RestartInPlace,
     Freeze,
+    /// One shard takes a long step.
+    HoldCore,
+    /// The disk works, but each operation takes long.
+    SlowMount,
     StallDisk,
     StallMount,
     FillMount,
@@ -71,6 +75,8 @@ const FAULTS: &[Fault] = &[
     Fault::Freeze,
     Fault::StallDisk,
     Fault::StallMount,
+    Fault::SlowMount,
+    Fault::HoldCore,
     Fault::FillMount,
     Fault::FailMount,
     Fault::LackDescriptors,
@@ -207,6 +213,18 @@ impl Injector {
             }
             Fault::RestartInPlace => return self.restart(node, fault, duration / 10).await,
             Fault::Freeze => node.freeze(duration),
+            Fault::HoldCore => {
+                // Its writes and checkpoints are as late as on a stalled disk.
+                node.has_had_disk_fault.set(true);
+                node.interruptions.update(|count| count + 1);
+                count("cores held");
+                machine.hold_core(sim::random(64) as usize, duration);
+            }
+            Fault::SlowMount => {
+                node.has_had_disk_fault.set(true);
+                count("disks slowed");
+                machine.slow_mount(disks::choose_mount(node), millis(5..pick(&[30, 300])), duration);
+            }
             Fault::Outage => return self.outage().await,
             Fault::StallDisk => {
                 node.has_had_disk_fault.set(true);

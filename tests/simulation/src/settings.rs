@@ -79,6 +79,7 @@ fn required_by(situation: Situation) -> &'static [(&'static str, &'static str)] 
     match situation {
         Situation::RefusedPort => &[("corelog.crash.detection.ms", "200"), ("broker.session.timeout.ms", "9000")],
         Situation::LateIsrChange => &[("broker.session.timeout.ms", "9000"), ("request.timeout.ms", "5000")],
+        Situation::HeldCore => &[("corelog.log.dir.stall.timeout.ms", "6000")],
         Situation::OffsetExpiry => {
             &[("offsets.retention.check.interval.ms", "300"), ("group.consumer.session.timeout.ms", "60000")]
         }
@@ -122,11 +123,12 @@ pub fn standalone_node(id: u8, situation: Situation, features: Features) -> Node
 /// One or three controllers, in brokers' processes or on their own machines, as static voters or with kraft.version 1.
 pub fn choose_nodes(brokers: u8, situation: Situation, features: Features) -> Vec<Node> {
     // A drill stops brokers at will, which must not take the quorum along.
-    let first = if situation.is_drill() { brokers + 1 } else { pick(&[1, brokers + 1]) };
+    let stops_brokers = situation.is_drill() && situation != Situation::HeldCore;
+    let first = if stops_brokers { brokers + 1 } else { pick(&[1, brokers + 1]) };
     // Only a quorum that is kept in the log can be formatted with `--standalone`.
     let (voters, is_static) = match situation {
         Situation::Reformat => (3, false),
-        _ if situation.is_drill() => (1, one_in(2)),
+        _ if stops_brokers => (1, one_in(2)),
         _ => (pick(&[1, 3, 3]), one_in(2)),
     };
     let controllers = first..first + voters;

@@ -71,6 +71,8 @@ pub enum Situation {
     LateIsrChange,
     /// Drill: one of two new replicas cannot fetch.
     SlowReassignment,
+    /// Drill: one core of a broker is held, first for less than the stall timeout and then for longer.
+    HeldCore,
 }
 
 /// Each drill with its weight among the seeds of a cluster, and among those of a standalone node.
@@ -86,6 +88,7 @@ const DRILLS: &[(Situation, usize, usize)] = &[
     (Situation::RefusedPort, 1, 0),
     (Situation::LateIsrChange, 1, 0),
     (Situation::SlowReassignment, 1, 0),
+    (Situation::HeldCore, 2, 0),
 ];
 
 impl Situation {

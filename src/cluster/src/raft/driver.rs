@@ -25,6 +25,8 @@ const FULL_DISK_PAUSE: Duration = Duration::from_secs(1);
 const INSTALL_SPARE_BYTES: u64 = 64 << 10;
 /// How long deleted segments and snapshots stay under their new names, as in Kafka.
 pub(super) const DELETE_DELAY: Duration = Duration::from_secs(60);
+/// The disk's timeout is split into so many waits. A long step on this core uses up only one, so the disk is not blamed.
+const DISK_WAITS: u32 = 8;
 
 /// The node on which the observer or the quorum runs.
 pub trait QuorumHost {
@@ -159,7 +161,7 @@ impl<H: QuorumHost> Driver<H> {
     /// While the disk holds up the observer, the host has no leader. So it sends no heartbeats, and its leaderships move.
     async fn perform_watched(&mut self, action: Action, log: ObservedLog) -> Result<ObservedLog, ObserverError> {
         let (host, dir) = (self.host.clone(), log.dir().to_owned());
-        let deadline = clock::mono().plus(self.observer.config().member.quorum_request_timeout);
+        let wait = self.observer.config().member.quorum_request_timeout / DISK_WAITS;
         // A broker that is catching up leads nothing, and has to register meanwhile.
         let is_watched = self.caught_up;
         let outcome = {
@@ -167,8 +169,10 @@ impl<H: QuorumHost> Driver<H> {
             if !is_watched {
                 return work.await;
             }
-            if let Some(outcome) = before(deadline, &mut work).await {
-                return outcome;
+            for _ in 0..DISK_WAITS {
+                if let Some(outcome) = before(clock::mono().plus(wait), &mut work).await {
+                    return outcome;
+                }
             }
             let why = format!("the disk of the metadata log {} has stalled", dir.display());
             tracing::error!("{why}: this broker sends no heartbeats until it follows the metadata again");

@@ -24,7 +24,7 @@ pub use disk::Disk;
 pub(crate) use pool::THREADS_MAX as POOL_THREADS_MAX;
 pub use pool::{Blocking, blocking, blocking_for_requests, blocking_in_background};
 pub use task::{Task, let_others_run, spawn, spawn_background, yield_now};
-pub use threads::{Cores, block_on_test, block_on_test_with, run_cores, run_unpinned};
+pub use threads::{Cores, block_on_test, block_on_test_with, run_auxiliary, run_cores, run_unpinned};
 #[cfg(any(test, feature = "test-support"))]
 pub use threads::{on_each_backend, on_each_backend_with};
 

@@ -8,8 +8,10 @@ use crate::runtime::pool;
 use crate::{Backend, epoll, probe, sim, uring};
 use corelog_base::local;
 use std::io;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread::JoinHandle;
+
+const AUXILIARY_RECEIVE_BUFFERS: u16 = 16;
 
 /// The threads of [`run_cores`].
 pub struct Cores<T>(Vec<CoreThread<T>>);
@@ -45,7 +47,7 @@ where
     Make: Fn(usize) -> F + Send + Sync + 'static,
 {
     let packing = (cores.len() > 1 && !sim::is_active()).then(|| Arc::new(Packing::new(cores, config.pack_light_load)));
-    start(cores.iter().map(|&cpu| (format!("core-{cpu}"), Some(cpu))).collect(), packing, config, make)
+    start(cores.iter().map(|&cpu| (format!("core-{cpu}"), Some(cpu))).collect(), packing, None, config, make)
 }
 
 /// Like [`run_cores`], for one thread called `name` that may run on any CPU.
@@ -58,13 +60,35 @@ where
     F: Future<Output = T> + 'static,
     Make: Fn(usize) -> F + Send + Sync + 'static,
 {
-    start(vec![(name.to_owned(), None)], None, config, make)
+    start(vec![(name.to_owned(), None)], None, None, config, make)
 }
 
-/// `cores` has each thread's name and CPU.
+/// Runs `make()` on a detached, unpinned thread for a few small requests. It uses epoll, which needs no locked memory.
+///
+/// # Errors
+/// The thread or its core could not be set up.
+pub fn run_auxiliary<F: Future<Output = ()> + 'static>(
+    name: &str,
+    make: impl FnOnce() -> F + Send + 'static,
+) -> io::Result<()> {
+    let config = RingConfig { receive_buffers: AUXILIARY_RECEIVE_BUFFERS, ..RingConfig::default() };
+    let make = Mutex::new(Some(make));
+    let make_once = move |_| {
+        let make = make.lock().ok().and_then(|mut make| make.take());
+        async move {
+            if let Some(make) = make {
+                make().await;
+            }
+        }
+    };
+    start(vec![(name.to_owned(), None)], None, Some(Backend::Epoll), config, make_once).map(drop)
+}
+
+/// `cores` has each thread's name and CPU. Without a `backend` they use that of the process.
 fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
     cores: Vec<(String, Option<usize>)>,
     packing: Option<Arc<Packing>>,
+    backend: Option<Backend>,
     config: RingConfig,
     make: impl Fn(usize) -> F + Send + Sync + 'static,
 ) -> io::Result<Cores<T>> {
@@ -76,7 +100,7 @@ fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
         };
         return Ok(Cores((0..cores.len()).map(start).collect()));
     }
-    let backend = probe::chosen().backend;
+    let backend = backend.unwrap_or_else(|| probe::chosen().backend);
     let (ready, readiness) = mpsc::channel();
     let shards = cores.len();
     let mut threads = Vec::with_capacity(shards);
@@ -88,8 +112,10 @@ fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
             if cpu.is_some() {
                 // Before the rings and buffers exist.
                 numa::prefer_current_node();
+                pool::join_group(index, shards);
+            } else {
+                pool::join_control_group();
             }
-            pool::join_group(index, shards);
             let outcome = run_one(backend, place, config, &ready, || make(index));
             if let Err(error) = &outcome {
                 // The receiver has gone when everything was up before.

@@ -126,7 +126,7 @@ impl FileSystem {
     }
 
     fn mount_stalled_until(&self, mount: &str) -> Instant {
-        self.mounts.get(mount).map_or_else(Instant::default, |mount| mount.stalled_until)
+        self.mounts.get(mount).map_or_else(Instant::default, Mount::ready_at)
     }
 
     /// Notes that an operation needs the mount's device.

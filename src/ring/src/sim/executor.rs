@@ -43,6 +43,8 @@ struct Core {
     siblings: Range<usize>,
     /// Its last turn left no task runnable.
     is_drained: bool,
+    /// It gets no turn before this time.
+    held_until: Instant,
     cpu: CpuClock,
     load: Load,
     wake_ups: u64,
@@ -52,7 +54,18 @@ struct Core {
 impl Core {
     fn new(process: Process) -> Self {
         let (runnable, has_turn, siblings, is_drained, cpu, load, wake_ups, messages) = Default::default();
-        Self { process, runnable, has_turn, siblings, is_drained, cpu, load, wake_ups, messages }
+        Self {
+            process,
+            held_until: Instant::default(),
+            runnable,
+            has_turn,
+            siblings,
+            is_drained,
+            cpu,
+            load,
+            wake_ups,
+            messages,
+        }
     }
 
     fn charge(&mut self, cost: Duration) {
@@ -65,6 +78,9 @@ impl Core {
 
     /// When a turn that is due now can begin, if the core has to finish earlier work first.
     fn postpone_turn(&mut self) -> Option<Instant> {
+        if self.held_until > world().now.get() {
+            return Some(self.held_until);
+        }
         let is_delayed = world().cpu_costs.get().delays_turns && !self.siblings.is_empty();
         (is_delayed && self.cpu.is_busy(world().now.get())).then(|| {
             self.is_drained = false;
@@ -109,6 +125,13 @@ impl Executor {
     pub(super) fn core_counts(&self, process: Process) -> Vec<CoreCounts> {
         let cores = self.cores.iter().filter(|core| core.process == process && !core.siblings.is_empty());
         cores.map(|it| CoreCounts { cpu_time: it.cpu_time(), wake_ups: it.wake_ups, messages: it.messages }).collect()
+    }
+
+    pub(super) fn hold_core(&mut self, process: Process, index: usize, until: Instant) {
+        let first = self.cores.iter().find(|core| core.process == process && !core.siblings.is_empty());
+        let Some(shards) = first.map(|core| core.siblings.clone()) else { return };
+        let core = &mut self.cores[shards.start + index % shards.len()];
+        core.held_until = core.held_until.max(until);
     }
 
     fn current_core(&mut self) -> &mut Core {

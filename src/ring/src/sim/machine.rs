@@ -174,6 +174,12 @@ impl Machine {
         self.running(|running| running.frozen_until = world().now.get().plus(duration));
     }
 
+    /// Holds one of the cores that the process started first, as a long step does. `index` wraps around. Its other threads go on.
+    pub fn hold_core(self, index: usize, duration: Duration) {
+        let process = Process { machine: self, number: self.state(|state| state.starts) };
+        world().executor.borrow_mut().hold_core(process, index, world().now.get().plus(duration));
+    }
+
     /// For a while, one in so many of the process's opens fails with EMFILE.
     pub fn limit_descriptors(self, one_in: u64, duration: Duration) {
         self.running(|running| running.descriptor_shortage = (world().now.get().plus(duration), one_in));

@@ -14,7 +14,17 @@ pub(super) struct Mount {
     /// The size that it reports, if it is a small one.
     pub(super) total_bytes: Option<usize>,
     pub(super) stalled_until: Instant,
+    /// Until then, each operation takes so much longer.
+    slowdown: (Instant, Duration),
     pub(super) has_failed: bool,
+}
+
+impl Mount {
+    /// When an operation that begins now can complete.
+    pub(super) fn ready_at(&self) -> Instant {
+        let (now, (slow_until, delay)) = (world().now.get(), self.slowdown);
+        self.stalled_until.max(now.plus(delay).min(slow_until))
+    }
 }
 
 /// `/a` for `/a/b/c`.
@@ -39,6 +49,12 @@ impl Machine {
     /// While a mount has failed, its machine's writes and syncs get EIO, and so do some reads.
     pub fn fail_mount(self, mount: &str, has_failed: bool) {
         world().disks.borrow_mut()[self.0].mounts.entry(mount.to_owned()).or_default().has_failed = has_failed;
+    }
+
+    /// For `duration`, each operation on the mount takes `delay` longer.
+    pub fn slow_mount(self, mount: &str, delay: Duration, duration: Duration) {
+        let fs = &mut world().disks.borrow_mut()[self.0];
+        fs.mounts.entry(mount.to_owned()).or_default().slowdown = (world().now.get().plus(duration), delay);
     }
 
     /// Like [`Self::stall_disk`], but the other mounts work. A duration of zero ends the stall for new operations.

@@ -42,6 +42,16 @@ fn bytes_arrive_in_order_and_a_seed_replays_exactly() {
 }
 
 #[test]
+fn a_held_core_runs_after_the_others() {
+    run(1, async {
+        let cores = runtime::run_cores(&[0, 1], runtime::RingConfig::default(), |_| async { elapsed() >= MINUTE });
+        Machine::current().hold_core(3, MINUTE);
+        cores_ended().await;
+        assert_eq!(Vec::from_iter(cores.unwrap().join().into_iter().flatten()), [false, true]);
+    });
+}
+
+#[test]
 fn cuts_and_freezes_delay_an_answer_and_a_kill_ends_the_stream() {
     run(1, async {
         let (server, stream) = connect_to_echo_server().await;

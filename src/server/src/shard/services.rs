@@ -74,8 +74,10 @@ pub struct SharedServices {
     pub log_warnings: LogWarnings,
     /// What compaction keeps for replicas that are out of sync.
     pub held_tombstones: HeldTombstones,
-    /// True on a member while a disk blocks it.
+    /// True on a member while a core or the replay of metadata is stalled.
     pub refuses_connections: AtomicBool,
+    /// When the last heartbeat was sent that found this broker unfenced.
+    pub session_renewed: corelog_ring::clock::SharedInstant,
     /// A request of any core got NOT_CONTROLLER until its timeout, and the observer has not reconnected since.
     pub has_controller_refused: AtomicBool,
     /// The metadata log's own dir where it is none of the log dirs: held for its lock.

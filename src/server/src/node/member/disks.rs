@@ -1,4 +1,4 @@
-//! Watches for log directories that are full or stalled, and for cores that a disk blocks.
+//! Watches for log directories that are full or stalled, and for cores that make no progress.
 //!
 //! Time is counted in checks, so a pause of the whole process is no stall.
 
@@ -61,18 +61,25 @@ impl Stall {
         self.0 = if has_progressed { 0 } else { self.0.saturating_add(1) };
         self.0
     }
+
+    /// An excused check without progress neither counts nor ends the stall.
+    fn count_unless(&mut self, is_excused: bool, has_progressed: bool) -> u32 {
+        if is_excused && !has_progressed { self.0 } else { self.count(has_progressed) }
+    }
 }
 
-/// What the first core shares with the watchdog's thread.
+/// What the first core shares with the watchdog and the heartbeat thread.
 #[derive(Debug, Default)]
 pub struct Blockage {
     /// Another broker is active. The only one keeps serving what it can.
-    has_peers: AtomicBool,
+    pub has_peers: AtomicBool,
+    /// Set by the heartbeat thread.
+    pub is_first_core_stalled: AtomicBool,
     wants_fence: AtomicBool,
 }
 
 impl Blockage {
-    /// True while a disk blocks another core or the publisher.
+    /// True while another core or the publisher is stalled.
     pub fn wants_fence(&self) -> bool {
         self.wants_fence.load(Relaxed)
     }
@@ -130,7 +137,9 @@ fn start_watchdog(member: &Member, interval: Duration, limit: u32, ports: Vec<u1
             );
         }
         was_blocked = blocked_file.is_some();
-        let refuses = blockage.wants_fence() || (was_blocked && blockage.has_peers.load(Relaxed));
+        let refuses = blockage.wants_fence()
+            || blockage.is_first_core_stalled.load(Relaxed)
+            || (was_blocked && blockage.has_peers.load(Relaxed));
         shared.refuses_connections.store(refuses, Relaxed);
         if refuses {
             watchdog::shut_down_connections(&ports);
@@ -143,9 +152,11 @@ fn start_watchdog(member: &Member, interval: Duration, limit: u32, ports: Vec<u1
 impl Watcher {
     fn check_dirs(&mut self) {
         let shard = &self.member.shard;
+        // A busy core cannot complete its writes, which says nothing about their disk.
+        let is_core_busy = self.cores.iter().any(|(.., answered)| !answered.get()) && !watchdog::is_any_core_writing();
         for (dir, (stall, withdrawal)) in shard.shared.log_dirs.dirs().iter().zip(&mut self.dirs) {
             let health = dir.health();
-            let is_stalled = stall.count(health.check_progress()) >= self.limit;
+            let is_stalled = stall.count_unless(is_core_busy, health.check_progress()) >= self.limit;
             match (health.set_stalled(is_stalled), is_stalled) {
                 (false, true) => tracing::error!(
                     dir = %dir.path().display(),
@@ -178,8 +189,7 @@ impl Watcher {
         member.shard.shared.refuses_connections.store(cause.is_some(), Relaxed);
         match cause {
             Some(cause) => tracing::error!(
-                "{cause} for too long, probably because of a disk; asking the controller to fence this broker, and \
-                 refusing connections"
+                "{cause} for too long; asking the controller to fence this broker, and refusing connections"
             ),
             None => tracing::info!("the broker is no longer blocked; asking the controller to unfence it"),
         }
@@ -251,6 +261,13 @@ mod tests {
         assert_eq!(calls(10, u32::MAX), [3, 6, 9]);
         assert_eq!(calls(10, 7), [3, 6, 7, 8, 9, 10]);
         assert_eq!(calls(CHECKS_PER_TIMEOUT_MIN, u32::MAX), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn a_busy_core_neither_adds_to_the_stall_of_a_disk_nor_ends_it() {
+        let mut stall = Stall::default();
+        let checks = [(false, false), (true, false), (false, false), (true, true)];
+        assert_eq!(checks.map(|(is_busy, has_progressed)| stall.count_unless(is_busy, has_progressed)), [1, 1, 2, 0]);
     }
 
     #[test]

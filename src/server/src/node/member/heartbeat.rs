@@ -1,9 +1,10 @@
 //! Sends what the lifecycle asks for, and ends the broker when the controller stays out of reach for something vital.
 
 use super::lifecycle::Request;
+use super::session::{SessionThread, request_timeout};
 use super::{Member, registration};
 use crate::shard::replicas::WarningKind;
-use crate::shard::{ControllerChannel, Ending, local_controller_facts};
+use crate::shard::{Ending, local_controller_facts};
 use corelog_base::{ErrorCode, Instant, Uuid};
 use corelog_cluster::peer::{PeerError, before};
 use corelog_cluster::replication::ReplicaFault;
@@ -34,6 +35,7 @@ fn check(code: i16) -> Result<(), RequestError> {
 
 struct Sender {
     member: Rc<Member>,
+    thread: SessionThread,
     started: Instant,
     /// How many failed log directories the controller knows of.
     reported_dirs: usize,
@@ -42,9 +44,9 @@ struct Sender {
 }
 
 /// Runs until the broker may exit.
-pub async fn run(member: Rc<Member>) {
+pub async fn run(member: Rc<Member>, thread: SessionThread) {
     let started = clock::mono();
-    let mut sender = Sender { member: member.clone(), started, reported_dirs: 0, unreported_since: None };
+    let mut sender = Sender { member: member.clone(), thread, started, reported_dirs: 0, unreported_since: None };
     let next_request = || member.lifecycle.borrow().next_request();
     while let Some(request) = next_request() {
         let wanted = member.shard.membership.heartbeat_wanted.listen();
@@ -55,11 +57,11 @@ pub async fn run(member: Rc<Member>) {
             return member.shard.end(Ending::Failed(why));
         }
         let delay = member.lifecycle.borrow_mut().next_delay();
-        let disconnected = async {
-            member.shard.cluster.until_heartbeats_disconnect(&member.shard).await;
+        let needed = async {
+            sender.thread.until_heartbeat_needed().await;
             runtime::sleep(RECONNECT_DELAY).await;
         };
-        or(or(wanted, disconnected), runtime::sleep(delay)).await;
+        or(or(wanted, needed), runtime::sleep(delay)).await;
     }
     member.shard.end(Ending::Asked);
 }
@@ -70,7 +72,7 @@ impl Sender {
         if offline_log_dirs.len() > self.reported_dirs {
             self.unreported_since.get_or_insert_with(clock::mono);
         }
-        let (shard, deadline) = (&self.member.shard, clock::mono().plus(self.timeout()));
+        let (shard, deadline) = (&self.member.shard, clock::mono().plus(request_timeout(&self.member.config)));
         if shard.shared.controller.is_some() {
             let facts = before(deadline, local_controller_facts(&shard.shared)).await;
             self.member.is_metadata_stalled.set(facts.is_none());
@@ -94,7 +96,7 @@ impl Sender {
                     load: self.member.load.measured.take(),
                     differing_logs: self.differing_logs(),
                 };
-                self.heartbeat(&request).await
+                self.heartbeat(request).await
             }
         }
     }
@@ -104,17 +106,10 @@ impl Sender {
         dirs.filter(|dir| select(dir)).filter_map(|dir| dir.meta().directory_id).collect()
     }
 
-    /// Leaves time for a second attempt within the session.
-    fn timeout(&self) -> Duration {
-        self.member.config.session_timeout / 2
-    }
-
-    async fn register(&self, previous_epoch: i64) -> Result<(), RequestError> {
-        let Member { shard, lifecycle, config, .. } = &*self.member;
+    async fn register(&mut self, previous_epoch: i64) -> Result<(), RequestError> {
+        let Member { shard, lifecycle, .. } = &*self.member;
         let request = registration::request(&shard.shared, previous_epoch, self.member.crash_watch.is_restarting.get());
-        let timeout = self.timeout().min(config.registration_timeout);
-        let response = shard.cluster.send_to_controller(shard, ControllerChannel::Heartbeat, &request, timeout).await;
-        let response = response.map_err(RequestError::Unreachable)?;
+        let response = self.thread.register(request).await.map_err(RequestError::Unreachable)?;
         check(response.error_code)?;
         tracing::info!("registered with broker epoch {} (last clean epoch: {previous_epoch})", response.broker_epoch);
         shard.cluster.set_broker_epoch(shard, response.broker_epoch);
@@ -136,27 +131,19 @@ impl Sender {
         ids.into_iter().map(|id| DifferingLog { topic_id: id.topic_id, partition_index: id.partition }).collect()
     }
 
-    async fn heartbeat(&mut self, request: &BrokerHeartbeatRequest) -> Result<(), RequestError> {
-        let (member, sent) = (&self.member, clock::mono());
-        let response = member
-            .shard
-            .cluster
-            .send_to_controller(&member.shard, ControllerChannel::Heartbeat, request, self.timeout())
-            .await;
-        let response = response.map_err(RequestError::Unreachable)?;
+    async fn heartbeat(&mut self, request: BrokerHeartbeatRequest) -> Result<(), RequestError> {
+        let (member, offline_dirs) = (&self.member, request.offline_log_dirs.len());
+        let response = self.thread.heartbeat(request).await.map_err(RequestError::Unreachable)?;
         check(response.error_code)?;
         let now = clock::mono();
         member.lifecycle.borrow_mut().heartbeat_accepted(&response, now);
-        if !response.is_fenced {
-            member.shard.cluster.renew_session(&member.shard, sent);
-        }
         member.facts().last_heartbeat = Some(now);
         member.crash_watch.is_enabled.set(response.detects_crashes);
         member.log_ends.ask(response.wanted_log_ends);
         if response.wants_load {
             member.load.wanted.notify();
         }
-        (self.reported_dirs, self.unreported_since) = (request.offline_log_dirs.len(), None);
+        (self.reported_dirs, self.unreported_since) = (offline_dirs, None);
         Ok(())
     }
 

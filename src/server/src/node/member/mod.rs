@@ -1,4 +1,4 @@
-//! Start and stop of a member: a broker under KRaft controllers. All of it runs on the first core.
+//! Start and stop of a member: a broker under KRaft controllers. All but [`session`] runs on the first core.
 //!
 //! Start: follow the quorum and register, catch up with the own registration, open the logs against that metadata, report
 //! their directories, replicate and listen, and only then ask to be unfenced. Stop: leaderships are handed over first.
@@ -14,6 +14,7 @@ mod publisher;
 mod reachability;
 mod registration;
 mod repairs;
+mod session;
 mod shutdown;
 
 use super::Failure;
@@ -24,11 +25,13 @@ use crate::shard::{Ending, Shard, post_all};
 use corelog_base::Uuid;
 use corelog_base::local::Event;
 use corelog_cluster::health::InternalTopicFactors;
+use corelog_cluster::peer::Node;
 use corelog_cluster::raft::{Driver, ObserverConfig};
 use corelog_config::MemberConfig;
 use corelog_log_dirs::{self as storage, member::Checkpoints};
 use corelog_metadata::MetadataImage;
 use corelog_metadata::store::{ObservedLog, Peeked, StoreConfig, StoreError};
+use corelog_ring::mailbox::{self, Receiver, Sender};
 use corelog_ring::runtime::{self, Task};
 use corelog_ring::{clock, errno};
 use lifecycle::Lifecycle;
@@ -47,6 +50,8 @@ struct Member {
     crash_watch: crash_watch::CrashWatch,
     /// The newest committed metadata, which the cores may not have yet.
     committed: RefCell<Option<Arc<MetadataImage>>>,
+    /// Tells the heartbeat thread which controller is active.
+    controller_changes: Sender<Option<Node>>,
     /// Why no active controller is known.
     no_leader: RefCell<Option<String>>,
     /// The observer has to stop.
@@ -79,6 +84,7 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
     } else {
         Lifecycle::new(config.heartbeat_interval, startup.previous_epoch)
     };
+    let (controller_changes, controllers) = mailbox::channel();
     let member = Rc::new(Member {
         shard: shard.clone(),
         config,
@@ -87,6 +93,7 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         log_ends: log_ends::LogEnds::default(),
         crash_watch: crash_watch::CrashWatch::default(),
         committed: RefCell::default(),
+        controller_changes,
         no_leader: RefCell::default(),
         closing: Cell::new(false),
         changed: Event::default(),
@@ -95,7 +102,7 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         blockage: Arc::default(),
     });
     let mut tasks = Tasks::default();
-    let ending = match member.start(startup, &mut tasks).await {
+    let ending = match member.start(startup, controllers, &mut tasks).await {
         Ok(()) => shard.until_end().await,
         Err(Failure(why)) => Ending::Failed(why),
     };
@@ -121,7 +128,12 @@ impl Member {
     }
 
     /// Returns early when the broker has to end meanwhile.
-    async fn start(self: &Rc<Self>, mut startup: Startup, tasks: &mut Tasks) -> Result<(), Failure> {
+    async fn start(
+        self: &Rc<Self>,
+        mut startup: Startup,
+        controllers: Receiver<Option<Node>>,
+        tasks: &mut Tasks,
+    ) -> Result<(), Failure> {
         let shard = &self.shard;
         tasks.observer =
             startup.quorum_events.take().map(|events| runtime::spawn(self.clone().follow_own_controller(events)));
@@ -133,7 +145,9 @@ impl Member {
             let log = log.map_err(|error| Failure(storage::member::unusable_metadata(&shard.shared.config, &error)))?;
             tasks.observer = Some(self.observe(log));
         }
-        tasks.heartbeat = Some(runtime::spawn(heartbeat::run(self.clone())));
+        let thread = session::SessionThread::start(self, controllers)
+            .map_err(|error| Failure(format!("cannot start the heartbeat thread: {error}")))?;
+        tasks.heartbeat = Some(runtime::spawn(heartbeat::run(self.clone(), thread)));
         let Some(image) = unless_ending(shard, self.until(|| self.image_with_own_epoch())).await else { return Ok(()) };
         self.facts().state = BrokerState::Recovery;
         if let Some(warning) = InternalTopicFactors::warning_at_start(&shard.shared.config, &image) {

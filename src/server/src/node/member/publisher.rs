@@ -26,6 +26,8 @@ impl QuorumHost for Member {
         self.no_leader.replace(leader.err().map(str::to_owned));
         if was_known || leader.is_ok() {
             self.shard.cluster.set_active_controller(&self.shard, leader.ok().cloned());
+            // The thread ends before the observer.
+            let _ = self.controller_changes.send(leader.ok().cloned());
         }
     }
 

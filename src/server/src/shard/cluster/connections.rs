@@ -24,7 +24,7 @@ const POOLED_CONNECTIONS_MAX: usize = 4;
 /// Each has its own connections, so that a slow admin request never delays a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ControllerChannel {
-    /// Registration and heartbeats.
+    /// A controller's registration.
     Heartbeat,
     /// Changes of in-sync replicas.
     AlterPartition,
@@ -74,14 +74,6 @@ impl Cluster {
         sent
     }
 
-    /// Waits until the connection for heartbeats ends, or another controller is active.
-    pub async fn until_heartbeats_disconnect(&self, shard: &Shard) {
-        let (pool, current) =
-            (self.controller_pool(&shard.shared, ControllerChannel::Heartbeat), self.controller.get());
-        let replaced = async { _ = self.controller.other_than(current.as_ref()).await };
-        futures_lite::future::or(pool.until_closed(), replaced).await;
-    }
-
     fn broker_pool(&self, shard: &Shard, id: BrokerId, api: ApiKey) -> Rc<Pool> {
         let mut pools = self.pools.brokers.borrow_mut();
         if let Some(pool) = pools.get(&(id, api)) {
@@ -128,6 +120,11 @@ pub fn broker_connection(shared: &SharedServices, node: Node, purpose: &str) -> 
 /// A connection of the caller's own to a controller.
 pub fn controller_connection(shared: &SharedServices, node: Node, purpose: &str) -> Connection {
     Connection::new(node, connection_options(shared, purpose, &shared.outbound.controllers))
+}
+
+/// The connection for a broker's registration and heartbeats.
+pub fn heartbeat_pool(shared: &SharedServices) -> Pool {
+    Pool::new(connection_options(shared, "heartbeat", &shared.outbound.controllers), 1)
 }
 
 fn connection_options(shared: &SharedServices, purpose: &str, credentials: &Arc<Credentials>) -> ConnectionOptions {

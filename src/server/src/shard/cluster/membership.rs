@@ -84,6 +84,6 @@ impl Membership {
 /// True on a member that the controller may have fenced, so that its metadata may be out of date.
 pub fn has_session_expired(shard: &Shard, now: Instant) -> bool {
     shard.shared.config.member.as_ref().is_some_and(|member| {
-        now.since(shard.cluster.session_renewed()) >= member.session_timeout.max(member.heartbeat_interval * 2)
+        now.since(shard.shared.session_renewed.get()) >= member.session_timeout.max(member.heartbeat_interval * 2)
     })
 }

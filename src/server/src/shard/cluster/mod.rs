@@ -5,7 +5,7 @@ mod forwarding;
 pub mod membership;
 mod producer_ids;
 
-pub use connections::{ControllerChannel, broker_connection, broker_node, controller_connection};
+pub use connections::{ControllerChannel, broker_connection, broker_node, controller_connection, heartbeat_pool};
 
 pub(super) use producer_ids::until_image_is_current;
 
@@ -24,8 +24,6 @@ use std::sync::Arc;
 #[derive(Default)]
 pub struct Cluster {
     broker_epoch: Cell<Option<i64>>,
-    /// When the last heartbeat was sent that found this broker unfenced.
-    session_renewed: Cell<Instant>,
     controller: Rc<ActiveController>,
     controller_versions: RefCell<Option<Arc<ApiVersionsResponse>>>,
     follows_controller_versions: Cell<bool>,
@@ -34,10 +32,6 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn session_renewed(&self) -> Instant {
-        self.session_renewed.get()
-    }
-
     /// The epoch of a member's registration; -1 until it has one.
     pub fn broker_epoch(&self) -> i64 {
         self.broker_epoch.get().unwrap_or(-1)
@@ -48,23 +42,18 @@ impl Cluster {
         self.update_all_cores(shard, move |cluster| cluster.broker_epoch.set(Some(epoch)));
     }
 
-    /// Tells all cores that the heartbeat sent at `sent` found this broker unfenced.
-    pub fn renew_session(&self, shard: &Shard, sent: Instant) {
-        self.update_all_cores(shard, move |cluster| cluster.session_renewed.set(sent));
-    }
-
     /// True where the controller may have fenced this broker, and the partition's followers do not vouch for it either.
     pub(super) fn may_be_deposed(&self, shard: &Shard, id: &TopicIdPartition, now: Instant) -> bool {
         let Some(timeout) = shard.shared.config.member.as_ref().map(|member| member.session_timeout) else {
             return false;
         };
-        now.since(self.session_renewed.get()) >= timeout
+        now.since(shard.shared.session_renewed.get()) >= timeout
             && !shard.partition(id).is_some_and(|partition| partition.is_followed(timeout / 2, now))
     }
 
     /// False on a member that has not been found unfenced for `broker.session.timeout.ms`.
     pub fn has_session(&self, shard: &Shard) -> bool {
-        let age = shard.now().mono.since(self.session_renewed.get());
+        let age = shard.now().mono.since(shard.shared.session_renewed.get());
         shard.shared.config.member.as_ref().is_none_or(|member| age < member.session_timeout)
     }
 

@@ -76,7 +76,7 @@ fn is_isolated(shard: &Shard, partition: &Partition, now: Instant) -> bool {
     let Some(member) = shard.shared.config.member.as_ref().filter(|_| has_session_expired(shard, now)) else {
         return false;
     };
-    let renewed = shard.cluster.session_renewed();
+    let renewed = shard.shared.session_renewed.get();
     let silence = (member.session_timeout / 2).max(shard.live().replication.fetch_wait_max * 2);
     let is_isolated = partition.is_abandoned(silence, now);
     if is_isolated && shard.replication.isolation_logged.replace(Some(renewed)) != Some(renewed) {

@@ -230,7 +230,7 @@ impl FollowerSession {
     /// Without a controller, only its followers' fetches tell this broker that it still leads an idle partition.
     fn refresh_interval(&self) -> Duration {
         let usual = self.shard.live().replication.lag_time_max / REFRESHES_PER_LAG_TIME;
-        let unrenewed_for = self.shard.now().mono.since(self.shard.cluster.session_renewed());
+        let unrenewed_for = self.shard.now().mono.since(self.shard.shared.session_renewed.get());
         let session = self.shard.shared.config.member.as_ref().map(|member| member.session_timeout);
         let in_doubt = session.filter(|timeout| unrenewed_for >= *timeout / 2);
         in_doubt.map_or(usual, |timeout| usual.min(timeout / REFRESHES_PER_SESSION))
