@@ -6,6 +6,7 @@
 
 use crate::core::Log;
 use crate::format::epochs::{EpochStart, Epochs};
+use crate::segment::Segment;
 use corelog_base::{Offset, TimestampMs};
 
 /// How far the log is uploaded.
@@ -89,8 +90,15 @@ impl Log {
     /// segments wait, that would only make more of them.
     pub fn is_due_for_upload(&self, now: TimestampMs) -> bool {
         let is_old = |since: TimestampMs| now.0.saturating_sub(since.0) > self.config.segment_ms;
-        self.not_uploaded_since().is_some_and(is_old)
-            && self.segment_index(self.uploaded_end()) + 1 == self.segments.len()
+        self.not_uploaded_since().is_some_and(is_old) && self.first_not_uploaded() + 1 == self.segments.len()
+    }
+
+    /// Apache Kafka cannot read past an empty remote segment, so the next segment is uploaded with the offsets of empty ones.
+    pub(super) fn first_not_uploaded(&self) -> usize {
+        let first = self.segment_index(self.uploaded_end());
+        let fits_index = |next: &Segment| next.written.next.since(self.segments[first].base) <= i32::MAX.into();
+        let pairs = self.segments.range(first..).zip(self.segments.range(first + 1..));
+        first + pairs.take_while(|(segment, next)| segment.written.size == 0 && fits_index(next)).count()
     }
 
     /// Puts `earlier` before the leader epochs. An epoch file that a power cut took is rebuilt from the local segments alone.
@@ -111,7 +119,7 @@ impl Log {
         if !self.is_copied() {
             return (0, 0);
         }
-        let segments = self.segments.len() - 1 - self.segment_index(self.uploaded_end());
+        let segments = self.segments.len() - 1 - self.first_not_uploaded();
         (segments, self.bytes_not_tiered() - u64::from(self.active().written.size))
     }
 

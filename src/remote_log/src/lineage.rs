@@ -69,6 +69,17 @@ impl<'a> Lineage<'a> {
         self.chain(offset).last().map_or(offset, |span| span.end)
     }
 
+    /// The first offset from `offset` on that a segment serves.
+    pub fn next_served(self, offset: Offset) -> Option<Offset> {
+        self.spans(offset).next().map(|span| span.from)
+    }
+
+    /// Whether `offset` was neither uploaded nor deleted, although a later one before `log_end` was uploaded.
+    pub fn has_skipped(self, offset: Offset, log_end: Offset) -> bool {
+        offset >= self.segments.deleted_end
+            && self.next_served(offset).is_some_and(|next| offset < next && next < log_end)
+    }
+
     /// All spans from `offset` on, by start offset. They may overlap.
     pub(crate) fn spans(self, offset: Offset) -> impl Iterator<Item = Span<'a>> {
         self.segments.finished_from(offset).filter_map(move |segment| self.span(segment, offset))

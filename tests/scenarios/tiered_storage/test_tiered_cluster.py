@@ -6,7 +6,7 @@ import pytest
 
 from harness.cluster import CORELOG, JAVA, wait_for
 from harness.observe import metric
-from harness.tiered import EARLIEST, LATEST_TIERED, Topic, health, plugin_properties, timestamp
+from harness.tiered import EARLIEST, LATEST_TIERED, Topic, health, plugin_properties, records_of, timestamp
 
 #: Aiven's plugin needs a class that Kafka 4.4 has moved.
 PLUGIN_RELEASE = "4.3.1"
@@ -36,6 +36,23 @@ def test_a_new_replica_copies_only_the_local_part_and_can_lead(make_cluster, tmp
     cluster[3].stop()
     topic.delete()
     wait_for(lambda: not topic.objects(tmp_path), "the objects are deleted")
+
+
+def test_a_follower_uploads_the_first_segment_that_its_leader_has_lost(make_cluster, tmp_path):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], **plugin_properties(tmp_path, 2)).start()
+    pair, alone = (Topic(cluster, name, ids, remote_log_copy_disable="true").write(30) for name, ids in (("pair", [1, 2]), ("alone", [1])))
+    cluster[1].stop()
+    for topic in (pair, alone):
+        for file in cluster[1].partition_dir(topic.name).glob(f"{0:020}.*"):
+            file.unlink()
+    cluster[1].start()
+    cluster.wait_for_isr("pair")
+    cluster.move_leader("pair", 1)
+    for topic in (pair, alone):
+        assert topic.configure(remote_log_copy_disable="false") == 0
+    pair.check_records()
+    assert wait_for(lambda: records_of(alone.fetch(0)), "consumers skip what no replica has", 60)[0][0] == 10
+    wait_for(lambda: "alone-0 from offset 0 to 10" in str(health(cluster[1])), "the operator is told")
 
 
 def test_both_kinds_of_broker_share_a_tiered_topic_and_a_node_changes_its_kind(make_cluster, tmp_path):

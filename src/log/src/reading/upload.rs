@@ -19,6 +19,8 @@ use std::sync::Arc;
 /// The next segment to upload. Borrows nothing of the log.
 #[derive(Debug)]
 pub struct UploadSource {
+    /// Where the remote segment starts: at `base`, or at the empty segments before it.
+    pub start: Offset,
     /// Its base offset.
     pub base: Offset,
     /// The base offset of the next segment.
@@ -67,6 +69,7 @@ impl Log {
         let mut epochs = self.epochs.clone();
         epochs.truncate_from_end(next);
         Some(UploadSource {
+            start: self.segments[self.segment_index(self.uploaded_end())].base,
             base: segment.base,
             next,
             size: segment.written.size,
@@ -90,7 +93,7 @@ impl Log {
 
     fn upload_index(&self, last_stable: Offset) -> Option<usize> {
         let is_usable = self.is_copied() && !self.is_offline() && !self.is_replacing();
-        let index = self.segment_index(self.tiered_offsets().filter(|_| is_usable)?.end);
+        let index = self.tiered_offsets().filter(|_| is_usable).map(|_| self.first_not_uploaded())?;
         self.segments
             .get(index + 1)
             .filter(|next| next.base <= last_stable && self.segments[index].synced)
@@ -129,11 +132,13 @@ impl UploadSource {
     }
 
     fn scan(&self, log: &File) -> io::Result<Contents> {
-        let (mut segment, mut has_gap, mut has_markers) = (Segment::new(self.base, TimestampMs::NONE), false, false);
+        let (mut segment, mut has_gap, mut has_markers) = (Segment::new(self.start, TimestampMs::NONE), false, false);
         let mut scanner = Scanner::new(log.clone(), 0, self.size.into(), false);
         while let Some(batch) = scanner.next()? {
             let batch = batch.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why.to_string()))?;
-            if batch.meta.base < segment.written.next || !(batch.meta.base..self.next).contains(&batch.meta.last) {
+            if batch.meta.base < segment.written.next.max(self.base)
+                || !(batch.meta.base..self.next).contains(&batch.meta.last)
+            {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "a batch has a wrong base offset"));
             }
             has_gap |= batch.meta.base > segment.written.next;

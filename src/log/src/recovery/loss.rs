@@ -68,10 +68,10 @@ impl Expected {
         let last_deleted = found.deleted_segments.range(..first).next_back().map(|(base, _)| base);
         // After DeleteRecords the log start offset can be inside the missing segment.
         let has_lost_first = found.lost_segments.range(..first.min(known.log_start)).next_back() > last_deleted;
-        // Compaction leaves `.deleted` files too, and emptying a log clears its epochs.
+        // Compaction leaves `.deleted` files too, emptying a log clears its epochs, and raising its start trims them.
         let may_start_later = || {
             (last_deleted.is_some() && !config.compact)
-                || (is_empty && first_epoch_start(path).is_none_or(|start| start >= first))
+                || first_epoch_start(path).map_or(is_empty, |start| start >= first && (is_empty || !config.compact))
         };
         // A tiered log starts before its first segment.
         let knows_start = || config.tiered.is_none() && (was_clean || has_lost_first || !may_start_later());

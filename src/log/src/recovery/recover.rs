@@ -121,7 +121,11 @@ impl UnrecoveredLog {
         let on_disk = load_epochs(&self.dir)?;
         let mut epochs = on_disk.clone().unwrap_or_default();
         let (mut segments, is_damaged) = load_segments(&self, recovery, &mut epochs, now.wall, checked)?;
-        if on_disk.is_none() {
+        // Without the file, only the segments that were just checked have given their epochs.
+        let lacks_epoch_file = on_disk.as_ref().is_some_and(|it| it.entries().is_empty())
+            && segments.iter().any(|segment| segment.written.size > 0)
+            && !fs::exists(&self.dir.join(LEADER_EPOCH_CHECKPOINT));
+        if on_disk.is_none() || (lacks_epoch_file && (recovery.clean || epochs.entries().is_empty())) {
             epochs = read_epochs(&self.dir, segments.make_contiguous(), Offset(i64::MAX))?;
         }
         let first_base = segments.front().map_or(Offset::ZERO, |s| s.base);

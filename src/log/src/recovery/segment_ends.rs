@@ -23,7 +23,7 @@ impl Log {
         let from = self.start.max(self.gaps().compacted_before);
         let closed = self.segments.iter().zip(self.segments.iter().skip(1));
         closed
-            .filter(|(segment, next)| segment.written.size > 0 && next.base > from)
+            .filter(|(_, next)| next.base > from)
             .map(|(it, next)| ExpectedEnd {
                 base: it.base,
                 index_entries: it.offset_index.entries::<OffsetEntry>(),

@@ -211,3 +211,20 @@ fn an_upload_spreads_neither_a_wrong_index_nor_a_wrong_base_offset() {
     flip(FileKind::Log, 7);
     assert_eq!(source.read().unwrap_err().to_string(), "a batch has a wrong base offset");
 }
+
+#[test]
+fn an_upload_has_the_epochs_of_a_missing_file_and_the_offsets_of_an_empty_segment() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = filled(dir.path());
+    flush(&mut log);
+    let (path, epochs) = (log.shared_dir(), log.epochs().clone());
+    assert!(!epochs.entries().is_empty());
+    drop(log);
+    _ = std::fs::remove_file(path.join(crate::format::files::LEADER_EPOCH_CHECKPOINT));
+    std::fs::write(FileKind::Log.path(&path, Offset(1)), "").unwrap();
+    let mut log = open(dir.path(), &config(), CLEAN);
+    log.set_tiered_end(Offset(1));
+    let source = log.next_upload(Offset(4)).unwrap();
+    assert_eq!([source.start, source.base, source.read().unwrap().records_end], [1, 2, 3].map(Offset));
+    assert_eq!(source.epochs, epochs);
+}

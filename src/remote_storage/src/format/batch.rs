@@ -3,9 +3,10 @@
 use super::Damage;
 use crate::yielding::yield_if_due;
 use corelog_base::{LeaderEpoch, Offset, TimestampMs};
-use corelog_record::BatchView;
 use corelog_record::header::LOG_OVERHEAD;
 use corelog_record::legacy::{LegacyEntry, is_legacy};
+use corelog_record::{BatchHeader, BatchView, HEADER_LEN};
+use std::ops::RangeInclusive;
 
 /// The smallest message of format 0.
 const BATCH_BYTES_MIN: usize = 26;
@@ -53,6 +54,18 @@ pub(crate) fn summarize(bytes: &[u8], check_crc: bool) -> Result<BatchSummary, D
         return Err(format!("invalid batch offset {}", summary.base_offset));
     }
     Ok(summary)
+}
+
+/// Whether the `rest` of a segment is only the start of a batch, and not whole batches behind a wrong length. Overwrites that length.
+pub(crate) fn is_torn(rest: &mut [u8], base_offsets: RangeInclusive<Offset>) -> bool {
+    let is_expected = rest.first_chunk().is_none_or(|base| base_offsets.contains(&Offset(i64::from_be_bytes(*base))));
+    let Some(header) = BatchHeader::of(rest) else { return is_expected && rest.len() < HEADER_LEN };
+    let next = header.base_offset().0.wrapping_add(i64::from(header.last_offset_delta()) + 1).to_be_bytes();
+    let length = (rest.len() - LOG_OVERHEAD) as u32;
+    rest[8..LOG_OVERHEAD].copy_from_slice(&length.to_be_bytes());
+    let has_batch_at =
+        |at: usize| (at == 0 || rest[at..].starts_with(&next)) && BatchView::parse_checked(&rest[at..]).is_ok();
+    is_expected && BatchView::parse(rest).is_ok() && !(0..rest.len()).any(has_batch_at)
 }
 
 /// Checks the batches of a segment that arrives in pieces.

@@ -133,7 +133,7 @@ impl Reads {
         let mut reader = BatchReader::new(&self.downloads, &open, start, SEARCH_BYTES, false);
         while !reader.is_at_end() {
             let (position, mut bytes) = (reader.position(), Vec::new());
-            let batch = reader.next(&mut bytes, usize::MAX).await?;
+            let batch = reader.next(&mut bytes, usize::MAX, from).await?;
             let Some(batch) = batch.filter(|it| it.max_timestamp >= timestamp && it.last_offset >= from) else {
                 continue;
             };
@@ -160,7 +160,7 @@ async fn collect(
         let len = records.len();
         // Until the first batch is found, a large one may be one to skip.
         let room = if len == 0 { usize::MAX } else { max_bytes.saturating_sub(len) };
-        let batch = match reader.next(&mut records, room).await {
+        let batch = match reader.next(&mut records, room, request.offset).await {
             Err(error) if len == 0 => return Err(error),
             // The next read reports an error, after the consumer has got all that is before it.
             result => result.ok().flatten(),

@@ -3,7 +3,7 @@
 use super::downloads::{Downloads, OpenSegment};
 use crate::cache::{Found, Purpose};
 use crate::error::{ErrorKind, Result, StorageError};
-use crate::format::batch::{BatchSummary, batch_size, summarize};
+use crate::format::batch::{BatchSummary, batch_size, is_torn, summarize};
 use crate::format::names::LOG;
 use crate::yielding::in_steps;
 use bytes::{Buf, Bytes};
@@ -14,6 +14,8 @@ use tokio::sync::OwnedSemaphorePermit;
 
 /// Without checksums a flipped bit in a batch's length is found only after reading that many bytes.
 const UNCHECKED_BATCH_BYTES_MAX: usize = 256 << 20;
+/// So much is read to tell a torn batch from a wrong length.
+const TORN_BYTES_MAX: usize = 8 << 20;
 
 /// Where to start reading.
 #[derive(Clone, Copy)]
@@ -78,24 +80,39 @@ impl<'a> BatchReader<'a> {
         self.position == self.segment.chunks.segment_bytes
     }
 
-    /// Appends the next batch to `out`. For one that is larger than `bytes_max` it gives `None`.
-    /// After that or an error, `out` ends in part of a batch, and the reader cannot go on.
-    pub async fn next(&mut self, out: &mut Vec<u8>, bytes_max: usize) -> Result<Option<BatchSummary>> {
+    /// Appends the next batch to `out`. For one that is larger than `bytes_max`, or that was torn before its upload, it gives `None`.
+    /// After that or an error, `out` ends in part of a batch, and the reader cannot go on. A batch before `wanted` may be corrupt.
+    pub async fn next(&mut self, out: &mut Vec<u8>, bytes_max: usize, wanted: Offset) -> Result<Option<BatchSummary>> {
         let (position, start) = (self.position, out.len());
         let is_checked = self.segment.checksums.is_some();
         let remaining = self.segment.chunks.segment_bytes.saturating_sub(position);
-        if remaining < LOG_OVERHEAD {
-            return Err(self.damaged(position, "it ends within a batch"));
-        }
-        self.copy(out, LOG_OVERHEAD).await?;
+        self.copy(out, LOG_OVERHEAD.min(remaining)).await?;
         let size_max = if is_checked { remaining } else { remaining.min(UNCHECKED_BATCH_BYTES_MAX) };
-        let size = batch_size(&out[start..], size_max).map_err(|damage| self.damaged(position, &damage))?;
+        let size = batch_size(&out[start..], size_max);
+        // A Java broker uploads a torn segment as it is, and its consumers go on with the next one.
+        if size.is_err() && !is_checked && (1..=TORN_BYTES_MAX).contains(&remaining) {
+            self.copy(out, remaining.saturating_sub(LOG_OVERHEAD)).await?;
+            if is_torn(&mut out[start..], self.base_offset_min..=self.base_offset_max.min(self.segment.end_offset)) {
+                tracing::warn!("{} ends within a batch; skipping to the next segment", self.segment.key.object(LOG));
+                return Ok(None);
+            }
+        }
+        let size = size.map_err(|damage| self.damaged(position, &damage))?;
         if size > bytes_max {
             return Ok(None);
         }
         self.copy(out, size - LOG_OVERHEAD).await?;
         // The batches of a segment with checksums were verified when it was uploaded.
-        let batch = summarize(&out[start..], !is_checked).map_err(|damage| self.damaged(position, &damage))?;
+        let batch = match summarize(&out[start..], !is_checked) {
+            Ok(batch) => batch,
+            Err(damage) => {
+                let passed =
+                    summarize(&out[start..], false).ok().filter(|it| it.last_offset < wanted && !self.is_at_end());
+                // The next batch has to confirm that this one held nothing that is wanted.
+                self.base_offset_max = wanted;
+                return passed.map(Some).ok_or_else(|| self.damaged(position, &damage));
+            }
+        };
         if !(self.base_offset_min..=self.base_offset_max).contains(&batch.base_offset)
             || batch.last_offset >= self.segment.end_offset
         {

@@ -162,6 +162,11 @@ fn a_flipped_bit_stops_a_consumer_there_with_and_without_our_checksums() {
             let error = storage.read_batches(local.request(before.next_offset.0, 1 << 20)).await.unwrap_err();
             assert!(error.kind == ErrorKind::Corrupt && error.to_string().contains(&log), "{error}");
             assert_eq!(storage.stats().last_error.map(|(_, error)| error), Some(error));
+            if !has_checksums {
+                let after = storage.read_batches(local.request(102, 1 << 20)).await.unwrap();
+                assert!(after.records == local.log[51 * batch_bytes..], "a consumer can seek past the batch");
+                storage.read_batches(local.request(100, 1 << 20)).await.unwrap_err();
+            }
             bucket.insert(&log, local.log.clone().into());
             assert!(consume(&storage, std::slice::from_ref(&local), 5000).await.unwrap() == local.log);
         });
@@ -202,4 +207,16 @@ fn single_looks_at_a_topic_take_no_read_ahead_from_a_consumer() {
         corelog_ring::runtime::sleep(Duration::from_secs(1)).await;
         assert!(storage.stats().downloaded_bytes > 1_900_000, "{:?}", storage.stats());
     });
+}
+
+#[test]
+fn a_torn_batch_is_told_from_a_wrong_length() {
+    let log = Local::new(0, 10, 2, 50).log;
+    let is_torn = |len: usize, first: i64| {
+        let mut rest = log[..len].to_vec();
+        rest[9] ^= 1;
+        crate::format::batch::is_torn(&mut rest, Offset(first)..=Offset(20))
+    };
+    assert!((10..log.len() / 2).all(|len| is_torn(len, 10) && !is_torn(len, 11)));
+    assert!(!is_torn(log.len() / 2, 10) && !is_torn(log.len(), 10));
 }

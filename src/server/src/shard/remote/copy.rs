@@ -2,7 +2,7 @@
 
 use super::manager::Manager;
 use super::metadata::Metadata;
-use super::scan::refresh;
+use super::scan::{has_skipped_records, refresh};
 use super::{RemoteLogs, may_lack_records, on_owner};
 use crate::partition::Partition;
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
@@ -14,6 +14,7 @@ use corelog_remote_storage::{ErrorKind, RemoteSegment, SegmentData, SegmentMetad
 use corelog_ring::runtime;
 use futures_lite::future::or;
 use std::future::ready;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,17 +37,19 @@ struct Upload {
     chosen_in: (LeaderEpoch, u64),
 }
 
-/// `None` unless this replica leads and uploads.
+/// `None` if the topic has no uploads. Every change of the role changes the result.
 fn uploading_in(partition: &Partition) -> Option<(LeaderEpoch, u64)> {
     let generation = |log: &mut Log| log.config().tiered.filter(|it| it.copies).map(|_| log.generation());
-    partition.leads().zip(partition.with_log(generation))
+    partition.leads().or(partition.follows().map(|(_, epoch)| epoch)).zip(partition.with_log(generation))
 }
 
 fn choose(logs: &RemoteLogs, partition: &Partition) -> Option<Upload> {
     let (chosen_in, last_stable, index) = (uploading_in(partition)?, partition.last_stable_offset(), logs.index());
     let segments = index.segments(partition.id)?;
+    let leads = partition.leads().is_some();
     let source = partition.with_log(|log| {
         refresh(log, segments);
+        (leads || has_skipped_records(log, segments)).then_some(())?;
         log.next_upload(last_stable).filter(|_| !log.is_upload_delayed(corelog_ring::clock::now().wall))
     })?;
     let segment_bytes = partition.with_log(|log| log.config().segment_bytes);
@@ -72,7 +75,7 @@ impl Manager {
         let shared = logs.clone();
         let chosen = on_owner(shard, id, move |_, partition| ready(choose(&shared, &partition))).await;
         let Some(upload) = chosen.flatten() else { return Ok(false) };
-        self.delete_failed_uploads(id, upload.source.base).await?;
+        self.delete_failed_uploads(id, upload.source.start).await?;
         let rate = || shard.live().remote_log.copy_rate;
         logs.copy_quota.until_allowed(rate).await;
         logs.copy_quota.charge(upload.source.size.into(), rate());
@@ -86,7 +89,8 @@ impl Manager {
             Ok(files) => files,
             Err(error) => return Err(self.report_unreadable(&upload, error).await),
         };
-        self.check_complete(&upload, files.records_end).await?;
+        self.check_complete(id, upload.source.start..upload.source.base).await?;
+        self.check_complete(id, files.records_end..upload.source.next).await?;
         let (metadata, data) = self.describe(&upload, files);
         let (segment_id, size) = (metadata.segment.id, u64::from(metadata.size_bytes));
         self.uploading.borrow_mut().insert(segment_id);
@@ -123,9 +127,9 @@ impl Manager {
 
     /// A segment that ends early would claim records that it lacks, and the other replicas would delete theirs. The check
     /// that this starts either has the replica rebuilt, or finds that the log was once compacted.
-    async fn check_complete(&self, upload: &Upload, records_end: Offset) -> Result<(), String> {
-        let next = upload.source.next;
-        let check = on_owner(&self.metadata.shard, upload.id, move |owner, partition| {
+    async fn check_complete(&self, id: TopicIdPartition, missing: Range<Offset>) -> Result<(), String> {
+        let Range { start: records_end, end: next } = missing;
+        let check = on_owner(&self.metadata.shard, id, move |owner, partition| {
             let gap = records_end.max(partition.start_offset());
             let ends_early =
                 gap < next && partition.with_log(|log| log.is_damaged() || !log.gaps().explains(gap..next));
@@ -164,19 +168,19 @@ impl Manager {
     fn describe(&self, upload: &Upload, files: UploadFiles) -> (SegmentMetadata, SegmentData) {
         let (shard, source) = (&self.metadata.shard, &upload.source);
         let mut epochs = source.epochs.clone();
-        epochs.truncate_from_start(source.base);
+        epochs.truncate_from_start(source.start);
         let mut leader_epochs: Vec<_> = epochs.entries().iter().map(|entry| (entry.epoch, entry.start)).collect();
         // Kafka demands an epoch for the first offset, also of records that are older than leader epochs.
         match leader_epochs.first_mut() {
-            Some((_, start)) => *start = source.base,
-            None => leader_epochs.push((LeaderEpoch(0), source.base)),
+            Some((_, start)) => *start = source.start,
+            None => leader_epochs.push((LeaderEpoch(0), source.start)),
         }
         let metadata = SegmentMetadata {
             segment: RemoteSegment {
                 topic: upload.topic.clone(),
                 partition: upload.id,
                 id: random_uuid(),
-                start_offset: source.base,
+                start_offset: source.start,
                 custom_metadata: None,
             },
             end_offset: source.next.plus(-1),

@@ -105,6 +105,7 @@ pub fn start_manager(shard: &Rc<Shard>) {
 
 fn spawn_until_stop(shard: &Rc<Shard>, work: impl Future<Output = ()> + 'static) {
     let shard = shard.clone();
+    let work = corelog_ring::stats::named(std::any::type_name_of_val(&work), work);
     runtime::spawn(async move { or(shard.until_stopping(), work).await }).detach();
 }
 
@@ -147,7 +148,15 @@ impl Manager {
             due.clear();
         }
         let rebuilds = &self.metadata.shard.remote.rebuilds;
+        let with_gaps = BTreeSet::from_iter(scanned.gaps.iter().map(|(id, _)| *id));
         rebuilds.expire();
+        self.metadata.logs.gaps.deadlines().retain(|id, _| {
+            if !with_gaps.contains(id) {
+                // If this broker leads again, it has to confirm the gap anew.
+                rebuilds.forget(id);
+            }
+            with_gaps.contains(id)
+        });
         self.gaps
             .replace(scanned.gaps.iter().copied().filter(|(id, missing)| rebuilds.is_due(*id, *missing)).collect());
         due.extend(self.gaps.borrow().keys().map(|id| (*id, Work::FillGap)));
@@ -252,7 +261,15 @@ impl Manager {
     async fn fill_gap(&self, id: TopicIdPartition) -> Result<(), String> {
         let log = on_owner(&self.metadata.shard, id, |_, it| ready((it.name.topic.clone(), it.start_offset()))).await;
         let Some(((topic, log_start), missing)) = log.zip(self.gaps.borrow().get(&id).copied()) else { return Ok(()) };
-        self.metadata.fill_gap(id, topic, missing, log_start).await
+        let Metadata { shard, logs } = &self.metadata;
+        self.metadata.fill_gap(id, topic, missing, log_start).await?;
+        // A listing proves nothing of a wrong store, and a restore's bucket may still be filling.
+        if self.metadata.require_owner(self.metadata.check_interval()).await.is_ok() && !logs.ownership.is_restored() {
+            let has_followers = shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() > 1));
+            let wait = shard.shared.config.member.as_ref().filter(|_| has_followers).map(|it| it.repair_reader_wait);
+            logs.gaps.deadlines().entry(id).or_insert(shard.now().mono.plus(wait.unwrap_or_default()));
+        }
+        Ok(())
     }
 
     fn note_outcome(&self, job: Job, error: Option<String>) {

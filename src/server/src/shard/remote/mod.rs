@@ -54,6 +54,7 @@ pub struct RemoteLogs {
     index: RwLock<RemoteIndex>,
     status: status::Status,
     unreadable: unreadable::UnreadableSegments,
+    gaps: unreadable::ConfirmedGaps,
     copy_quota: quota::Quota,
     fetch_quota: quota::Quota,
     /// Of remote records that are being read or sent.
@@ -101,9 +102,9 @@ pub async fn open_store(shard: &Shard) -> Result<(), ConfigError> {
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let storage = RemoteStorage::start(config).await?;
     tracing::info!("tiered storage is at {}", storage.location());
-    let (index, status, unreadable, copy_quota, fetch_quota, read_bytes) = Default::default();
+    let (index, status, unreadable, gaps, copy_quota, fetch_quota, read_bytes) = Default::default();
     let ownership = ownership::Ownership::load(online_dirs(shard)).await;
-    let logs = RemoteLogs { storage, ownership, index, status, unreadable, copy_quota, fetch_quota, read_bytes };
+    let logs = RemoteLogs { storage, ownership, index, status, unreadable, gaps, copy_quota, fetch_quota, read_bytes };
     shard.shared.remote_logs.get_or_init(|| Arc::new(logs));
     Ok(())
 }

@@ -210,6 +210,12 @@ impl Read {
     async fn download(&self) -> Result<Outcome, ReadFailure> {
         let mut offset = self.key.offset;
         loop {
+            if self.logs.gaps.may_skip(&self.key.id, clock::mono()) {
+                offset = with_lineage(&self.shard, &self.logs, self.key.id, |log, lineage| {
+                    let local_start = log.local_start_offset().max(offset);
+                    lineage.next_served(offset).map_or(local_start, |next| next.min(local_start))
+                })?;
+            }
             let Some(request) = self.request(offset)? else { return Ok(Outcome::SkipTo(offset)) };
             let (segment, end) = (request.segment.id, request.end_offset);
             let batches = match self.logs.storage.read_batches(request).await {

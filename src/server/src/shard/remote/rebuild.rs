@@ -24,6 +24,10 @@ impl Rebuilds {
         self.0.borrow().get(&id).is_none_or(|(offset, _)| *offset != missing)
     }
 
+    pub(super) fn forget(&self, id: &TopicIdPartition) {
+        self.0.borrow_mut().remove(id);
+    }
+
     pub(super) fn expire(&self) {
         self.0.borrow_mut().retain(|_, (_, at)| clock::mono().since(*at) < REPEAT_AFTER);
     }

@@ -84,6 +84,9 @@ impl Scan {
             steps += segments.map_or(0, |it| it.iter().len() / SEGMENTS_PER_STEP);
             if let Some(segments) = segments {
                 partition.with_log(|log| refresh(log, segments));
+                if partition.follows().is_some() && partition.with_log(|log| has_skipped_records(log, segments)) {
+                    self.found.with_uploads.push(id);
+                }
             }
             let high_watermark = partition.high_watermark();
             let unverified = partition.with_log(|log| {
@@ -151,7 +154,7 @@ impl Scan {
 fn describe_gap(partition: &Partition, Range { start, end }: Range<Offset>) -> String {
     format!(
         "the records of {} from offset {start} to {end} are neither on this broker nor in __remote_log_metadata. \
-         Unless they are found in the object store, let a replica lead that has them, or give them up with DeleteRecords up to offset {end}",
+         Unless the object store or a follower has them, consumers skip them, and retention stops there. Give them up with DeleteRecords up to offset {end}",
         partition.name
     )
 }
@@ -165,6 +168,12 @@ pub(super) fn refresh(log: &mut Log, segments: &PartitionSegments) {
     }
     let end = Lineage { segments, epochs: log.epochs() }.covered_end(local_start);
     log.set_tiered_end(end);
+}
+
+/// Whether the leader has uploaded later records than this follower's next ones. It has lost them then, so the follower uploads.
+pub(super) fn has_skipped_records(log: &Log, segments: &PartitionSegments) -> bool {
+    let lineage = Lineage { segments, epochs: log.epochs() };
+    log.tiered_offsets().is_some_and(|uploaded| lineage.has_skipped(uploaded.end, log.written_offset()))
 }
 
 /// Applies `retention.ms` and `retention.bytes`. The segments are deleted afterwards.

@@ -2,10 +2,11 @@
 //!
 //! A restore can record a duplicate upload that the store's former owner then deletes.
 
-use corelog_base::Uuid;
+use corelog_base::{Instant, TopicIdPartition, Uuid};
 use corelog_remote_log::{Lineage, Span};
 use corelog_remote_storage::{ErrorKind, StorageError};
-use std::sync::{Mutex, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const SEGMENTS_MAX: usize = 1024;
 
@@ -27,6 +28,20 @@ impl UnreadableSegments {
 
     pub fn avoid<'a>(&self, lineage: Lineage<'a>, span: Span<'a>) -> Span<'a> {
         lineage.avoiding(span, &self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// The led partitions with offsets that a listing of the store has not found, and from when on consumers skip those.
+#[derive(Default)]
+pub(super) struct ConfirmedGaps(Mutex<BTreeMap<TopicIdPartition, Instant>>);
+
+impl ConfirmedGaps {
+    pub fn deadlines(&self) -> MutexGuard<'_, BTreeMap<TopicIdPartition, Instant>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn may_skip(&self, id: &TopicIdPartition, now: Instant) -> bool {
+        self.deadlines().get(id).is_some_and(|deadline| *deadline <= now)
     }
 }
 
