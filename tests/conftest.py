@@ -16,6 +16,7 @@ from harness.browser import Browser
 from harness.cluster import Cluster
 from harness.machines import Network
 from harness.paths import BROKER, LONG, SCRATCH, SEED
+from harness.stalls import STALLS
 
 FAILED = pytest.StashKey[bool]()
 
@@ -63,11 +64,17 @@ def pytest_runtest_setup(item):
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item, call):
     report = (yield).get_result()
+    STALLS.collect(item.nodeid)
     if report.failed:
         for node in (item, item.parent):
             node.stash[FAILED] = True
         for broker in [*BROKERS, *(node for cluster in CLUSTERS for node in cluster.nodes)]:
             report.sections.append((f"log of the broker in {broker.directory}", broker.tail()))
+
+
+def pytest_sessionfinish():
+    if "PYTEST_XDIST_WORKER" not in os.environ:
+        STALLS.summarize()
 
 
 BROKERS = []

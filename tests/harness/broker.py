@@ -10,6 +10,7 @@ from .jvm import java, kafka
 from .paths import BROKER, CORELOG, NODE_RELEASE
 from .process import Late, die_with_us, free_port, run, until_listens, until_nobody_listens, until_logs, until_threads_are_idle
 from .readiness import Readiness
+from .stalls import STALLS
 
 IS_CORELOG = BROKER == "corelog"
 #: Apache Kafka takes its time
@@ -108,6 +109,7 @@ class Broker:
         self._http_ports, self._open_ports = {}, set()  # the kernel may still hold the ports of a killed process
         command = die_with_us(self._limited(self.command()))
         with open(self.log, "ab") as log:
+            STALLS.watch(self.log)
             self.process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory, env=os.environ | environment
             )

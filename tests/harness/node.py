@@ -9,6 +9,7 @@ from .clients import tool
 from .jvm import kafka
 from .paths import CORELOG, NODE_RELEASE, ROOT
 from .process import die_with_us, run, until_listens, until_nobody_listens
+from .stalls import STALLS
 
 #: Apache Kafka waits up to 9 s for the session of a broker that was killed
 START_DEADLINE = 150
@@ -59,6 +60,7 @@ class Node:
 
     def start(self, which, *overrides):
         with open(self.log, "ab") as log:
+            STALLS.watch(self.log)
             command = die_with_us(self.command(which, *overrides))
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         until_listens(self.port, self.process, self.tail, within=START_DEADLINE, pause=0.05)

@@ -9,7 +9,7 @@ pub use trial::try_start;
 
 use corelog_base::Uuid;
 use corelog_cli::backup::STAGE;
-use corelog_cli::control::{READY, REMOTE_STORAGE, RESTART, RESTARTING, STATUS, STEP_TIMEOUT};
+use corelog_cli::control::{READY, REMOTE_STORAGE, RESTART, RESTARTING, STALLS, STATUS, STEP_TIMEOUT};
 use corelog_ring::process::{self, control, exec};
 use corelog_server::node::{Failure, Handle, Session};
 use std::ops::ControlFlow;
@@ -22,6 +22,7 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
     let (node, restarting) = (handle.clone(), handle.clone());
     let answer = move |request: &str| {
         ControlFlow::Continue(match request {
+            STALLS => corelog_http::admin::stalls_json(corelog_ring::clock::mono()).to_string(),
             _ if !node.is_ready() => "the broker is still starting".into(),
             STATUS => status(&node, session),
             REMOTE_STORAGE => remote_storage(&node),

@@ -415,7 +415,8 @@ impl<M: Machine> Coordinator<M> {
 
     fn do_what_is_due(&self, now: Now) {
         for _ in 0..TIMER_STEPS_MAX {
-            self.step(now, |machine, step| machine.on_timer(step));
+            let name = std::any::type_name_of_val(&M::on_timer);
+            corelog_ring::stats::step(name, || self.step(now, |machine, step| machine.on_timer(step)));
             let late = self.state.borrow_mut().pop_late(now.mono);
             if let Some(token) = late {
                 self.step(now, |machine, step| machine.give_up(token, ErrorCode::CoordinatorNotAvailable, step.fx));

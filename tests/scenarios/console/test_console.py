@@ -39,7 +39,7 @@ def console(node):
 
 
 def test_the_first_page_is_small_and_cannot_parse_text_as_html(page, console):
-    page.open(f"http://127.0.0.1:{console.port}/").sees("Healthy", "1 of 1", "Log directories")
+    page.open(f"http://127.0.0.1:{console.port}/").sees("Healthy", "1 of 1", "Log directories", "of 100 ms or more")
     assert 0 < page.evaluate("performance.getEntries().reduce((sum, it) => sum + (it.transferSize ?? 0), 0)") < 300_000
     assert page.evaluate("try { document.body.innerHTML = 'x' } catch (error) { error.name }") == "TypeError"
     page.errors.clear()

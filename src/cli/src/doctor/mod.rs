@@ -8,10 +8,12 @@ pub(crate) mod mounts;
 mod remote_storage;
 mod report;
 mod settings;
+mod stalls;
 
 pub use metadata_disk::examine_metadata_disk;
 pub use remote_storage::{REMOTE_STORAGE, examine_remote_storage};
 pub use report::{Finding, Report, Verdict};
+pub use stalls::{STALLS, examine_stalls};
 
 use corelog_config::Config;
 use corelog_ring::selftest;

@@ -13,10 +13,12 @@ mod hosts;
 mod machine;
 mod render;
 mod server;
+mod stalls;
 mod text;
 
 pub(crate) use hosts::HostCheck;
 pub(crate) use server::bind;
+pub use stalls::stalls_json;
 
 use access::Access;
 use corelog_base::Now;

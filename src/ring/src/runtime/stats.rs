@@ -1,7 +1,9 @@
 //! What a core's runtime knows of itself, as plain values for whoever asks on that core.
 
 use crate::reactor::Core;
-pub use crate::runtime::turns::{STALL, Stall, stop_logging_stalls};
+pub use crate::runtime::turns::{
+    LongTurn, LongTurns, STALL, Stall, StallCause, job_name, long_turns, named, step, stop_logging_stalls, task_name,
+};
 use corelog_base::histogram::Distribution;
 
 /// One core's runtime, at one moment.

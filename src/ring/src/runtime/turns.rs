@@ -4,10 +4,15 @@
 //! turn; else polls are timed one by one for a while after a slow turn, so that the next one has a name. A very long
 //! poll always has one.
 
+mod history;
 mod stall_log;
+mod steps;
 
+pub use self::history::{LongTurn, LongTurns, StallCause, long_turns};
 pub use self::stall_log::stop_logging_stalls;
 use self::stall_log::{StallLog, ThreadTimes};
+use self::steps::StepTimes;
+pub use self::steps::{job_name, named, step, task_name};
 use crate::runtime::activity::Activity;
 use corelog_base::Instant;
 use corelog_base::histogram::Histogram;
@@ -33,6 +38,7 @@ pub(crate) struct Turns {
     /// When the last turn ended; `None` while the core slept since.
     last: Cell<Option<Instant>>,
     log: RefCell<StallLog>,
+    steps: StepTimes,
     polls_before: Cell<u64>,
     watch_until: Cell<Option<Instant>>,
 }
@@ -59,13 +65,17 @@ impl Turns {
         let polls = activity.polls();
         let polled = polls.wrapping_sub(self.polls_before.replace(polls));
         let slowest = activity.take_slowest();
+        let step = self.steps.take_longest();
         if let Some(last) = self.last.replace(Some(now)) {
             let took = now.since(last);
             self.times.record(took);
             let task = if took >= STALL { self.stalled(took, now, polled, slowest, activity) } else { UNKNOWN };
-            let report = self.log.borrow_mut().turn_ended(now, took, ThreadTimes::read);
-            if let Some(report) = report {
-                report.log((task != UNKNOWN).then_some(task));
+            let task = step.filter(|(_, time)| *time * 2 >= took).map_or(task, |(name, _)| name);
+            let mut log = self.log.borrow_mut();
+            if let Some(turn) = log.turn_ended(now, took, ThreadTimes::read) {
+                let turn = LongTurn { task, ..turn };
+                history::record(turn);
+                log.write(&turn);
             }
         }
         if self.watch_until.get().is_some_and(|until| now >= until) {
@@ -176,6 +186,21 @@ mod tests {
         activity.poll("long", || std::thread::sleep(STALL * 10));
         assert_eq!(activity.take_slowest().map(|(task, _)| task), Some("long"));
         assert_eq!(activity.take_slowest(), None);
+    }
+
+    #[test]
+    fn a_long_turn_is_recorded_under_the_step_that_took_most_of_it() {
+        // Longer than any turn of the other tests, which share the history.
+        let (now, took) = (crate::clock::mono(), Duration::from_secs(1000));
+        for (step_time, name) in [(took / 3, "quick"), (took / 2, "JoinGroup")] {
+            let (turns, activity) = (Turns::default(), Activity::default());
+            turns.ended(now, &activity);
+            poll_once(&activity);
+            turns.steps.charge("JoinGroup", step_time);
+            turns.ended(now.plus(took), &activity);
+            assert!(long_turns(now).longest.iter().any(|turn| turn.task == name), "{name}");
+            assert_eq!(turns.stalls()[0].task, "quick", "the metric's label is the task");
+        }
     }
 
     #[test]

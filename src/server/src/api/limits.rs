@@ -10,6 +10,7 @@ use corelog_base::request_budget::OverLimit;
 use corelog_protocol::messages::request_codec;
 use corelog_protocol::{ApiKey, DecodeError, Decoder, Element, Encoder, Footprint};
 use corelog_ring::runtime;
+use corelog_ring::stats::step;
 use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use std::rc::Rc;
 use std::time::Duration;
@@ -48,7 +49,7 @@ pub(super) fn admit(api: &'static Api, ctx: Rc<RequestContext>, mut decoder: Dec
     if body.len() <= SMALL_BODY_BYTES_MAX && ctx.try_charge(body.len() * COST_PER_SMALL_BODY_BYTE).is_ok() {
         return audit::handle(api, ctx, body);
     }
-    let cost = match (request_codec(api.key).measure)(&mut decoder, ctx.api_version) {
+    let cost = match step(api.key.name(), || (request_codec(api.key).measure)(&mut decoder, ctx.api_version)) {
         Ok(footprint) => cost(api.key, footprint, ctx.shard.shared.config.network.request_elements_max),
         Err(DecodeError::TooMuchMemory) => Err(OverLimit::Elements),
         Err(error) => return Box::pin(std::future::ready(Reply::Close(Close::Malformed(error)))),

@@ -9,6 +9,7 @@
 use crate::api::{Reply, Started};
 use corelog_base::local::Event;
 use corelog_protocol::ApiKey;
+use corelog_ring::stats::step;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -97,12 +98,12 @@ const fn may_overlap(api_key: i16) -> bool {
 impl Entry {
     /// Lets the handler go on, where there is no answer yet.
     fn poll(&mut self, cx: &mut Context<'_>, unsent_bytes: &Cell<usize>) {
+        let started = &mut self.in_flight.started;
         if self.done.is_none()
-            && let Poll::Ready(reply) = self.in_flight.started.reply.as_mut().poll(cx)
+            && let Poll::Ready(reply) = step(started.key.name(), || started.reply.as_mut().poll(cx))
         {
             unsent_bytes.set(unsent_bytes.get() + reply.memory_bytes());
             self.done = Some(reply);
-            let started = &mut self.in_flight.started;
             if let Some(context) = started.context.take() {
                 started.timeline.take_marks(&context);
             }

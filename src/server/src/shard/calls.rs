@@ -7,6 +7,7 @@ use super::{Shard, ShardIndex};
 use corelog_base::IdMap;
 use corelog_base::local::{self, Receiver, join_all};
 use corelog_ring::runtime;
+use corelog_ring::stats::{job_name, step};
 use std::any::Any;
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
@@ -53,11 +54,12 @@ impl Calls {
 
 impl Shard {
     /// Sends a job without waiting for it. Jobs from one core to another run in the order sent.
-    pub fn post(&self, to: ShardIndex, job: impl FnOnce(&Rc<Shard>) + Send + 'static) {
+    pub fn post<F: FnOnce(&Rc<Shard>) + Send + 'static>(&self, to: ShardIndex, job: F) {
+        let name = job_name::<F>();
         if to != self.index {
             self.stats.hops.set(self.stats.hops.get() + 1);
         }
-        self.mail(to, Box::new(job));
+        self.mail(to, Box::new(move |shard: &Rc<Shard>| step(name, || job(shard))));
     }
 
     fn mail(&self, to: ShardIndex, job: Job) {
@@ -81,13 +83,15 @@ impl Shard {
         }
         let home = self.index;
         let (call, rx) = self.calls.register::<R>();
-        let mut quota = self.request_time.bucket();
+        let (mut quota, name) = (self.request_time.bucket(), job_name::<F>());
         self.post(to, move |shard| {
             let shard = shard.clone();
-            let running = shard.request_time.charge(&mut quota, || work(shard.clone()));
+            let running = shard.request_time.charge(&mut quota, || step(name, || work(shard.clone())));
             runtime::spawn(async move {
                 let mut running = pin!(running);
-                let answer = poll_fn(|cx| shard.request_time.charge(&mut quota, || running.as_mut().poll(cx))).await;
+                let answer =
+                    poll_fn(|cx| shard.request_time.charge(&mut quota, || step(name, || running.as_mut().poll(cx))))
+                        .await;
                 // The way home is part of the same hop.
                 shard.mail(home, Box::new(move |home: &Rc<Shard>| home.calls.answer(call, Box::new(answer))));
             })

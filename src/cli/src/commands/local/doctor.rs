@@ -48,6 +48,7 @@ fn run(arguments: DoctorArguments, streams: &mut Streams<'_>) -> Result<(), Tool
     let mut report = doctor::run(&config, &|path| fs::read(path), arguments.self_test);
     doctor::examine_metadata_disk(&mut report, &config);
     doctor::examine_remote_storage(&mut report, &config);
+    doctor::examine_stalls(&mut report, &config);
     examine_node(&mut report, &config);
     examine_member(&mut report, &config);
     let is_json = arguments.json || arguments.output == "json";

@@ -6,7 +6,7 @@ use super::recent::Recent;
 use super::requests::distribution;
 use crate::admin::text::{Kind, Text};
 use corelog_base::histogram::Distribution;
-use corelog_base::logging::stable_path;
+use corelog_ring::stats::task_name;
 use corelog_server::monitor::CoreFacts;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -142,22 +142,6 @@ fn turns(cores: &[CoreFacts], out: &mut Text) {
     stalls.iter().for_each(|(task, (_, total))| family.sample(&[("task", task)], total.as_secs_f64()));
 }
 
-/// `corelog_server::shard::calls::<impl Shard>::serve_mailbox::{{closure}}` to `shard::calls::serve_mailbox`.
-fn task_name(path: &str) -> String {
-    let mut name = String::new();
-    let mut depth = 0;
-    for c in stable_path(path).chars() {
-        match c {
-            '<' => depth += 1,
-            '>' => depth -= 1,
-            _ if depth == 0 => name.push(c),
-            _ => {}
-        }
-    }
-    let name = name.replace("::{{closure}}", "").replace("::::", "::");
-    name.strip_prefix("corelog::").unwrap_or(&name).to_owned()
-}
-
 fn memory(cores: &[CoreFacts], out: &mut Text) {
     type Of = fn(&CoreFacts) -> usize;
     let budgets: [(&str, Of, Of); 2] = [
@@ -174,26 +158,6 @@ fn memory(cores: &[CoreFacts], out: &mut Text) {
                 let labels: [(&str, &dyn Display); 2] = [("budget", &budget), ("core", &core.core)];
                 family.sample(&labels, if used { now(core) } else { most(core) });
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_task_is_called_by_its_path_without_the_noise() {
-        for (path, name) in [
-            (
-                "corelog_server::shard::flush::<impl corelog_server::shard::Shard>::flush_dirty::{{closure}}",
-                "shard::flush::flush_dirty",
-            ),
-            ("corelog_server::network::listener::begin::{{closure}}", "network::listener::begin"),
-            ("corelog_coordinator::shell::Coordinator<M<A>>::run::{{closure}}", "coordinator::shell::Coordinator::run"),
-            ("unknown", "unknown"),
-        ] {
-            assert_eq!(task_name(path), name);
         }
     }
 }

@@ -2,12 +2,15 @@
 //!
 //! Reading the thread's times takes system calls, so a turn is measured from a sample that is a little older than it.
 
+use super::UNKNOWN;
+use super::history::{LongTurn, StallCause};
+use super::steps::task_name;
 use corelog_base::Instant;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const LONG_TURN: Duration = Duration::from_millis(100);
-/// Within this time of a line, only a turn that is twice as long is logged.
+/// Within this time of a line, a turn is logged only if it is twice as long, or is the fault of another task.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// A core takes a sample when its turns add up to this within [`WORK_WINDOW`], which an idle core's do not.
 const WORK_PER_SAMPLE: Duration = Duration::from_millis(20);
@@ -48,6 +51,8 @@ pub(super) struct StallLog {
     work_in_window: Duration,
     quiet_until: Instant,
     last_logged: Duration,
+    /// The tasks whose own stalls were logged in this interval.
+    blamed: Vec<&'static str>,
     suppressed: u64,
 }
 
@@ -58,7 +63,7 @@ impl StallLog {
         now: Instant,
         took: Duration,
         read: impl FnOnce() -> ThreadTimes,
-    ) -> Option<Report> {
+    ) -> Option<LongTurn> {
         if now >= self.window_end {
             (self.window_end, self.work_in_window) = (now.plus(WORK_WINDOW), Duration::ZERO);
         }
@@ -71,53 +76,53 @@ impl StallLog {
     }
 
     #[cold]
-    fn sampled(&mut self, now: Instant, took: Duration, after: ThreadTimes) -> Option<Report> {
+    fn sampled(&mut self, now: Instant, took: Duration, after: ThreadTimes) -> Option<LongTurn> {
         // After a long idle time, the difference would describe the earlier turns instead of this one.
         let before = self.sample.replace(after).filter(|_| self.work_since_sample * 2 <= took);
         (self.work_since_sample, self.work_in_window) = (Duration::ZERO, Duration::ZERO);
         if took < LONG_TURN {
             return None;
         }
-        if now < self.quiet_until && took < self.last_logged * 2 {
-            self.suppressed += 1;
-            return None;
-        }
-        (self.quiet_until, self.last_logged) = (now.plus(LOG_INTERVAL), took);
         let cpu = before.map(|before| after.cpu.saturating_sub(before.cpu).min(took));
         let off_cpu = took - cpu.unwrap_or_default();
         let cpu_wait = before.and_then(|before| Some(after.cpu_wait?.saturating_sub(before.cpu_wait?).min(off_cpu)));
         let blocked = cpu_wait.map(|wait| off_cpu - wait);
-        Some(Report { took, cpu, cpu_wait, blocked, suppressed: std::mem::take(&mut self.suppressed) })
+        Some(LongTurn { task: UNKNOWN, ended: now, took, cpu, cpu_wait, blocked })
     }
-}
 
-/// A long turn. Times that could not be measured are `None`.
-pub(super) struct Report {
-    took: Duration,
-    cpu: Option<Duration>,
-    cpu_wait: Option<Duration>,
-    blocked: Option<Duration>,
-    suppressed: u64,
-}
+    /// If `turn` gets a line, the number of turns that got none since the last one.
+    fn admit(&mut self, turn: &LongTurn) -> Option<u64> {
+        let is_own = turn.cause() != StallCause::Machine || turn.cpu.max(turn.blocked) >= Some(LONG_TURN);
+        if turn.ended >= self.quiet_until || turn.took >= self.last_logged * 2 {
+            (self.quiet_until, self.last_logged) = (turn.ended.plus(LOG_INTERVAL), turn.took);
+            self.blamed.clear();
+        } else if !is_own || self.blamed.contains(&turn.task) {
+            self.suppressed += 1;
+            return None;
+        }
+        self.blamed.extend(is_own.then_some(turn.task));
+        Some(std::mem::take(&mut self.suppressed))
+    }
 
-impl Report {
     /// Not a warning, because a busy machine stalls a healthy node too.
     #[cold]
-    pub(super) fn log(&self, task: Option<&str>) {
+    pub(super) fn write(&mut self, turn: &LongTurn) {
         if IS_STOPPED.load(Ordering::Relaxed) {
             return;
         }
+        let Some(suppressed) = self.admit(turn) else { return };
+        let task = (turn.task != UNKNOWN).then(|| task_name(turn.task));
         let ms = |time: Option<Duration>| time.map(|time| time.as_millis() as u64);
         let thread = std::thread::current();
         tracing::info!(
             thread = thread.name(),
-            task,
-            cpu_ms = ms(self.cpu),
-            blocked_ms = ms(self.blocked),
-            cpu_wait_ms = ms(self.cpu_wait),
-            suppressed = self.suppressed,
+            task = task.as_deref(),
+            cpu_ms = ms(turn.cpu),
+            blocked_ms = ms(turn.blocked),
+            cpu_wait_ms = ms(turn.cpu_wait),
+            suppressed,
             "an event loop iteration took {} ms",
-            self.took.as_millis()
+            turn.took.as_millis()
         );
     }
 }
@@ -170,8 +175,20 @@ mod tests {
     #[test]
     fn lines_are_rate_limited_unless_a_turn_is_much_longer() {
         let mut log = StallLog::default();
-        let suppressed = [(1, 99), (2, 100), (3, 150), (4, 100), (5, 900), (6, 900), (15, 100)]
-            .map(|(second, took)| log.turn_ended(at(second * 1000), ms(took), || times(0, 0)).map(|it| it.suppressed));
+        let suppressed =
+            [(1, 99), (2, 100), (3, 150), (4, 100), (5, 900), (6, 900), (15, 100)].map(|(second, took)| {
+                log.turn_ended(at(second * 1000), ms(took), || times(0, 0)).and_then(|it| log.admit(&it))
+            });
         assert_eq!(suppressed, [None, Some(0), None, None, Some(2), None, Some(1)]);
+    }
+
+    #[test]
+    fn another_task_is_logged_at_once_unless_it_only_waited_for_a_cpu() {
+        let mut log = StallLog::default();
+        let logged = [("a", 0), ("b", 0), ("a", 300), ("b", 100), ("a", 300)].map(|(task, cpu)| {
+            let [cpu, cpu_wait, blocked] = [cpu, 300 - cpu, 0].map(|it| Some(ms(it)));
+            log.admit(&LongTurn { task, ended: at(1), took: ms(300), cpu, cpu_wait, blocked }).is_some()
+        });
+        assert_eq!(logged, [true, false, true, true, false]);
     }
 }

@@ -79,6 +79,18 @@ const diskTable = () => new Table({ name: 'disks', empty: 'No log directory is o
   ['path', 'Directory', 'text'], ['used', 'Disk used', '', usage], ['free', 'Free', 'number', bytes], ['total', 'Total', 'number.wide', bytes],
 ] });
 
+const millis = (ms) => micros(ms && ms * 1000);
+
+const stallTable = () => new Table({ name: 'stalls', sort: '-duration_ms', empty: 'No core has stalled in the last hour.', columns: [
+  ['task', 'Request or task', 'text'],
+  ['cause', 'Main cause', 'text'],
+  ['duration_ms', 'Longest', 'number', millis],
+  ['cpu_ms', 'CPU time', 'number.wide', millis],
+  ['blocked_ms', 'Blocked', 'number.wide', millis],
+  ['cpu_wait_ms', 'Waiting for a CPU', 'number.wide', millis],
+  ['age_ms', 'When', 'number.wide', ago],
+] });
+
 export function overview(user) {
   const charts = [
     !user.controller && [
@@ -103,18 +115,22 @@ export function overview(user) {
   const quorum = h('section', h('h2', 'Metadata quorum'), voters.node);
   const activity = h('section', h('div.bar', h('h2', `Node ${user.node}`), span), h('div.charts', charts.map((chart) => chart.node)));
   const storage = h('section', h('h2', 'Log directories'), disks.node);
+  const [stalls, stallCount] = [stallTable(), h('span.muted')];
+  const cores = h('section', h('div.bar', h('h2', 'Stalls in the last hour'), stallCount), stalls.node);
   return {
     title: 'Overview',
-    body: [top, activity, h('h2', 'Brokers'), brokers.node, quorum, storage],
+    body: [top, activity, h('h2', 'Brokers'), brokers.node, quorum, storage, cores],
     load: () => get('overview'),
     show(data) {
       patch(top, summary(data, user));
       brokers.show(data.brokers);
-      activity.hidden = storage.hidden = !data.node;
+      activity.hidden = storage.hidden = cores.hidden = !data.node;
       quorum.hidden = data.node?.health.voters === undefined;
       if (!data.node) return;
       voters.show(data.node.health.voters ?? []);
       disks.show(data.node.log_dirs.map((dir) => ({ ...dir, used: usedPercent(dir) })));
+      stallCount.textContent = `${count(data.node.stalls.count)} of 100 ms or more since the node started`;
+      stalls.show(data.node.stalls.longest);
       history = data.node.history;
       draw();
     },

@@ -1,7 +1,7 @@
 //! The state of the cluster and of this node.
 
 use super::Caller;
-use crate::admin::health;
+use crate::admin::{health, stalls_json};
 use corelog_base::BrokerId;
 use corelog_metadata::MetadataImage;
 use corelog_ring::fs;
@@ -18,7 +18,8 @@ pub(super) async fn describe(caller: &Caller<'_>) -> Value {
         true => Some((health::report(admin).await.1, caller.console.history.borrow().clone())),
         false => None,
     };
-    let uptime_ms = caller.node.now().ms_since(admin.started);
+    let now = caller.node.now();
+    let uptime_ms = now.ms_since(admin.started);
     let render = move || {
         let mut view = cluster(&image, &permissions, node.is_some());
         view["cluster_id"] = json!(*shared.identity.cluster_id);
@@ -33,6 +34,7 @@ pub(super) async fn describe(caller: &Caller<'_>) -> Value {
                 "health": health.parse::<Value>().ok(),
                 "log_dirs": Value::from_iter(dirs),
                 "history": history.json(),
+                "stalls": stalls_json(now.mono),
             });
         }
         view
