@@ -57,7 +57,7 @@ class Producer:
         """Returns the latency in seconds."""
         response = self.responses.read(int.from_bytes(self.responses.read(4), "big"))
         topic_bytes = int.from_bytes(response[8:10], "big")
-        errors = {error for (error,) in struct.iter_unpack(">4xh16x", response[14 + topic_bytes : -4])}
+        errors = {error for (error,) in struct.iter_unpack(">4xh24x", response[14 + topic_bytes : -4])}
         if errors != {0}:
             raise SystemExit(f"a produce request failed with the error codes {errors}")
         self.acknowledged += 1
@@ -65,8 +65,8 @@ class Producer:
 
 
 def produce_request(topic: str, partitions: int, batch: bytes) -> bytes:
-    """A frame of Produce v3 with acks=all, and `batch` for each partition."""
-    request = struct.pack(f">hhihhhiih{len(topic)}si", 0, 3, 0, -1, -1, -1, 30_000, 1, len(topic), topic.encode(), partitions)
+    """A frame of Produce v7 with acks=all, and `batch` for each partition."""
+    request = struct.pack(f">hhihhhiih{len(topic)}si", 0, 7, 0, -1, -1, -1, 30_000, 1, len(topic), topic.encode(), partitions)
     request += b"".join(struct.pack(">ii", index, len(batch)) + batch for index in range(partitions))
     return struct.pack(">i", len(request)) + request
 

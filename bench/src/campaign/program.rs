@@ -13,6 +13,7 @@ pub enum Program {
     Replication,
     Controllers,
     Compressed,
+    Isolation,
     Mqtt,
     Registry,
     Search,
@@ -44,6 +45,7 @@ impl Program {
     fn command(self, item: &Item, once: &Once, rounds: usize) -> io::Result<Command> {
         let servers = &once.servers;
         let script = match self {
+            Self::Isolation => "isolation.py",
             Self::Mqtt => "mqtt.py",
             Self::Registry => "registry.py",
             Self::Search => "search.py",
@@ -73,6 +75,9 @@ impl Program {
         let mut command = Command::new(target.join("test-tools/venv/bin/python"));
         command.arg("-B").arg(once.checkout.join("bench").join(script)).arg(&servers.binary);
         command.env("TMPDIR", absolute(&servers.dir)?);
+        if let Some(libs) = servers.kafka_libs.as_ref().filter(|_| self == Self::Isolation && item.wants("Kafka")) {
+            command.arg("--kafka-libs").arg(libs);
+        }
         Ok(command)
     }
 

@@ -1,0 +1,3 @@
+"""The loads that `isolation.py` puts beside an unrelated producer."""
+
+import measure  # It makes the harness importable.
