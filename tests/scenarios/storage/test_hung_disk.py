@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
+from kafka.record.memory_records import MemoryRecordsBuilder
 
 from harness.cluster import wait_for
 from harness.logs import delete_records
@@ -43,6 +44,14 @@ def frozen(disk):
         subprocess.run(["fsfreeze", "--unfreeze", disk.path], check=True)
 
 
+def produce_idempotently(node, topic, producer_id):
+    batch = MemoryRecordsBuilder(magic=2, compression_type=0, batch_size=1 << 20, producer_id=producer_id, producer_epoch=0, base_sequence=0)
+    batch.append(None, None, VALUE)
+    batch.close()
+    data = [{"Name": topic, "PartitionData": [{"Index": 0, "Records": bytes(batch.buffer())}]}]
+    return node.ask(0, 9, node.broker, Acks=-1, TimeoutMs=1, TopicData=data)["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
+
+
 def test_the_backlog_of_a_hung_disk_is_bounded_and_leaves_memory_for_other_producers(large_disk, make_broker, tmp_path):
     healthy = tmp_path / "healthy"
     broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, corelog_cores=1)
@@ -55,7 +64,7 @@ def test_the_backlog_of_a_hung_disk_is_bounded_and_leaves_memory_for_other_produ
     topic, hung_topic = ("a", "b") if (healthy / "a-0").exists() else ("b", "a")
     # The first batch rolls, so it hangs on the disk's threads and not on the core.
     with ThreadPoolExecutor(8) as pool, frozen(large_disk):
-        errors = list(pool.map(lambda _: node.produce(hung_topic, [VALUE], timeout_ms=1, via=broker), range(250)))
+        errors = list(pool.map(lambda id: produce_idempotently(node, hung_topic, id), range(250)))
         assert set(errors) == {REQUEST_TIMED_OUT, KAFKA_STORAGE_ERROR}
         assert errors.count(REQUEST_TIMED_OUT) * len(VALUE) < 40 << 20
         assert node.produce(topic, [VALUE]) == 0

@@ -26,7 +26,8 @@ impl Transactions {
         }
         let timeout_ms = if request.enable_2pc { TIMEOUT_NEVER_MS } else { request.timeout_ms };
         let id = request.transactional_id.clone();
-        let account = request.user.as_ref().and_then(|user| self.budget.account(user));
+        let known = self.by_id.get(&id).and_then(|transaction| transaction.charge.account()).cloned();
+        let account = known.or_else(|| self.budget.account(request.user.as_ref()?));
         if !self.by_id.contains_key(&id) {
             let bytes = Transaction::bytes(&id, None);
             if self.by_id.len() >= self.numbers.ids_max

@@ -33,7 +33,7 @@ pub struct FlushJob {
     closed: Vec<Offset>,
     pub(crate) sync_dir: bool,
     created: bool,
-    /// Acknowledgements wait for it.
+    /// Acknowledgements may wait for it.
     is_awaited: bool,
     /// The journal marker of a closed segment, to be removed.
     old_marker: Option<Marker>,
@@ -101,7 +101,7 @@ impl Log {
             closed,
             sync_dir: sync_dir || old_marker.is_some() || new_marker.is_some(),
             created,
-            is_awaited: self.must_flush(),
+            is_awaited: self.config.flush_messages != i64::MAX,
             old_marker,
             new_marker: Cell::new(new_marker),
         })

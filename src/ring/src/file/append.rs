@@ -71,6 +71,8 @@ pub(crate) struct Device {
     /// The writes on the disk's threads that began before `plain_again_at`. While one is left, the disk may be hung.
     pub(super) probing_writes: AtomicU64,
     pub(super) stuck_writes: StuckWrites,
+    /// A write updates its inode, and waits for that while a sync commits the journal.
+    pub(super) writes_wait_for_syncs: bool,
     /// How long plain writes were last avoided, in nanoseconds.
     avoided_for: AtomicU64,
     watched_until: AtomicU64,
@@ -93,6 +95,7 @@ impl Device {
     fn new(kind: &FsKind) -> Self {
         let writes_directly = matches!(kind, FsKind::Ext4 | FsKind::Xfs);
         Self {
+            writes_wait_for_syncs: *kind == FsKind::Ext4,
             reserves_blocks: *kind == FsKind::Ext4,
             locks_out_readers: *kind == FsKind::Xfs,
             writes_directly,
@@ -115,6 +118,7 @@ impl Device {
         let uncached = kernel_version().is_some_and(|kernel| kernel >= UNCACHED_READS_SINCE);
         Self {
             path,
+            writes_wait_for_syncs: false,
             reserves_blocks: false,
             writes_directly: false,
             locks_out_readers: false,
@@ -240,6 +244,7 @@ mod tests {
             assert_eq!(avoided_after(100), [true, false]);
         });
         assert_eq!(avoided_after(200), [false, false]);
+        hung.stuck_writes.track_sync(start, || assert_eq!([300, 600].map(|ms| avoided_after(ms)[0]), [false, true]));
     }
 
     #[test]

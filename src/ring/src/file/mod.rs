@@ -280,7 +280,12 @@ impl File {
     pub fn sync_data(&self) -> io::Result<()> {
         #[cfg(any(test, feature = "test-support"))]
         errno::of_sync(super::fault::check(&self.0.path, super::fault::Op::Sync))?;
-        errno::of_sync(self.0.file.sync_data())
+        let (device, sync) = (&self.0.device, || self.0.file.sync_data());
+        errno::of_sync(if device.writes_wait_for_syncs {
+            device.stuck_writes.track_sync(crate::clock::mono(), sync)
+        } else {
+            sync()
+        })
     }
 
     /// Fills `buffer` from `pos`; the number of bytes is short only at the end of the file. Blocking.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 /// Longer than a thread is usually preempted.
 const STUCK_AFTER: Duration = Duration::from_millis(50);
+const SYNC_STUCK_AFTER: Duration = Duration::from_millis(500);
 const SCAN_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
@@ -55,6 +56,11 @@ impl StuckWrites {
             current.device.store(0, Relaxed);
             result
         })
+    }
+
+    /// The same for a sync, which takes longer on a healthy device too.
+    pub(super) fn track_sync<T>(&self, now: Instant, sync: impl FnOnce() -> T) -> T {
+        self.track(now.plus(SYNC_STUCK_AFTER - STUCK_AFTER), sync)
     }
 
     #[inline]

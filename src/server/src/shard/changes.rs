@@ -72,7 +72,7 @@ impl MetadataWriter {
         let circumstances = Circumstances::new(shard.now(), log.next_offset());
         let image = shard.image();
         // A client chooses what a decision costs, and this core also serves partitions.
-        let decision = runtime::blocking_for_requests(move || decide(&image, &circumstances)).await;
+        let decision = runtime::blocking(move || decide(&image, &circumstances)).await;
         if decision.records.is_empty() {
             *self.log.borrow_mut() = Some(log);
             return Ok(decision.response);

@@ -2,7 +2,7 @@
 
 use super::replication::admission;
 use super::{Produces, Shard, registry};
-use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition, RequiredAcks, prefetch_all};
+use crate::partition::{AppendAsk, AppendOutcome, Appending, CheckStep, Partition, prefetch_all};
 use bytes::Bytes;
 use corelog_base::{ErrorCode, Instant, Now, TopicIdPartition};
 use corelog_log::{Access, AppendOrigin, Verification};
@@ -52,8 +52,8 @@ impl Shard {
             return refused;
         }
         let has_room = partition.charge_backlog(&mut ask.records, self.shared.log_dirs.dirs().len());
-        // With acks=0 the producer would not send the batch again.
-        if !has_room && ask.acks != RequiredAcks::None && partition.leads().is_some() {
+        // Only an idempotent producer retries in order.
+        if !has_room && header.is_some_and(|header| header.has_producer()) && partition.leads().is_some() {
             let name = &partition.name;
             tracing::warn!(topic = %name.topic, partition = %name, "refusing writes: the log dir's backlog is full");
             return refuse(ErrorCode::KafkaStorageError);

@@ -124,13 +124,15 @@ impl Keeper {
         let (interval, stall_timeout) = (self.config.heartbeat_interval, self.config.log_dir_stall_timeout);
         let mut late_by = interval / GRACE_DIVISOR;
         let mut wait = interval + late_by;
-        while last.is_some() {
+        let had_session = last.is_some();
+        while had_session && !self.blockage.is_first_core_stalled.load(Relaxed) {
             if let Some(command) = before(clock::mono().plus(wait), self.receive(inbox)).await {
                 return command;
             }
             let _ = self.first_core.send(());
-            self.repeat(last, late_by >= stall_timeout).await;
-            wait = interval.min(stall_timeout.saturating_sub(late_by));
+            // The only broker keeps serving what it can.
+            self.repeat(last, late_by >= stall_timeout && self.blockage.has_peers.load(Relaxed)).await;
+            wait = if late_by < stall_timeout { interval.min(stall_timeout - late_by) } else { interval };
             late_by += wait;
         }
         self.receive(inbox).await
@@ -147,28 +149,28 @@ impl Keeper {
     }
 
     async fn repeat(&self, last: &mut Option<BrokerHeartbeatRequest>, is_stalled: bool) {
-        let Some(request) = last.take() else { return };
-        if !self.may_repeat().await || (is_stalled && !self.blockage.has_peers.load(Relaxed)) {
-            return;
-        }
         if is_stalled {
             tracing::error!(
                 "core 0 has not responded for too long; asking the controller to fence this broker, and refusing connections"
             );
             self.blockage.is_first_core_stalled.store(true, Relaxed);
         }
-        // The first core learns the outcome from its own next heartbeat.
-        let _ = self.heartbeat(BrokerHeartbeatRequest { want_fence: is_stalled, ..request }, last).await;
+        let Some(request) = last.take() else { return };
+        if self.is_own_controller_alive().await {
+            // After the session's end a heartbeat would unfence the broker, which only the first core may ask for.
+            let session_end = self.shared.session_renewed.get().plus(self.config.session_timeout);
+            if clock::mono() < session_end {
+                // The first core learns the outcome from its own next heartbeat.
+                before(session_end, self.heartbeat(BrokerHeartbeatRequest { want_fence: is_stalled, ..request }, last))
+                    .await;
+            }
+        }
     }
 
-    async fn may_repeat(&self) -> bool {
+    async fn is_own_controller_alive(&self) -> bool {
         // A combined node has its metadata from its own controller, and gives up its session if that stalls.
         let deadline = clock::mono().plus(request_timeout(&self.config));
-        if self.shared.controller.is_some() && before(deadline, local_controller_facts(&self.shared)).await.is_none() {
-            return false;
-        }
-        // After the session's end a heartbeat would unfence the broker, which only the first core may ask for.
-        clock::mono().since(self.shared.session_renewed.get()) < self.config.session_timeout
+        self.shared.controller.is_none() || before(deadline, local_controller_facts(&self.shared)).await.is_some()
     }
 
     /// Leaves in `last` what may be repeated.
