@@ -319,7 +319,7 @@ def test_a_log_is_discarded_only_if_the_leader_has_its_records(make_cluster):
     with_segments(cluster, "intact", replicas=[1, 2])
     refusal = replica(cluster[2], "--rebuild", "last-copy-0", "--discard", check=False).err
     wait_for(lambda: "the leader lacks offset 2" in refusal + str(health(cluster[2])), lambda: f"a refusal: {refusal}", 30)
-    replica(cluster[2], "--rebuild", "intact-0", "--discard")
+    replica(cluster[2], "--rebuild", "intact-0", "--discard", check=False)
     wait_for(lambda: metric(cluster[2], "corelog_replica_rebuilds_total") == 1, "one rebuild", 30)
     assert len(cluster[2].batches("last-copy")) == len(RECORDS)
 

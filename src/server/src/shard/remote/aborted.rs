@@ -2,7 +2,7 @@
 //! remote segment or a local one.
 
 use super::read::BUSY_PAUSE;
-use super::{ReadFailure, RemoteLogs, with_lineage};
+use super::{ReadFailure, RemoteLogs, skip_gap, with_lineage};
 use crate::shard::Shard;
 use corelog_base::{Offset, TopicIdPartition, Uuid};
 use corelog_log::AbortedLookup;
@@ -59,6 +59,7 @@ pub(super) async fn aborted_transactions(
 ) -> Result<Vec<(i64, i64)>, ReadFailure> {
     let (mut found, mut from) = (Vec::new(), read.start);
     loop {
+        from = skip_gap(shard, logs, id, from)?;
         let (segment, end, is_whole, has_index) = match locate(shard, logs, id, from, read.end)? {
             Markers::Remote { segment, end, is_whole, has_index } => (segment, end, is_whole, has_index),
             Markers::Local(None) => return Ok(found),

@@ -157,8 +157,14 @@ impl Manager {
             }
             with_gaps.contains(id)
         });
-        self.gaps
-            .replace(scanned.gaps.iter().copied().filter(|(id, missing)| rebuilds.is_due(*id, *missing)).collect());
+        self.gaps.replace(
+            scanned
+                .gaps
+                .iter()
+                .map(|(id, gap)| (*id, gap.start))
+                .filter(|(id, missing)| rebuilds.is_due(*id, *missing))
+                .collect(),
+        );
         due.extend(self.gaps.borrow().keys().map(|id| (*id, Work::FillGap)));
         self.failures.borrow_mut().retain(|job, _| due.contains(job));
         let now = self.metadata.shard.now().mono;
@@ -264,7 +270,11 @@ impl Manager {
         let Metadata { shard, logs } = &self.metadata;
         self.metadata.fill_gap(id, topic, missing, log_start).await?;
         // A listing proves nothing of a wrong store, and a restore's bucket may still be filling.
-        if self.metadata.require_owner(self.metadata.check_interval()).await.is_ok() && !logs.ownership.is_restored() {
+        self.metadata
+            .require_owner(self.metadata.check_interval())
+            .await
+            .inspect_err(|_| shard.remote.rebuilds.forget(&id))?;
+        if !logs.ownership.is_restored() {
             let has_followers = shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() > 1));
             let wait = shard.shared.config.member.as_ref().filter(|_| has_followers).map(|it| it.repair_reader_wait);
             logs.gaps.deadlines().entry(id).or_insert(shard.now().mono.plus(wait.unwrap_or_default()));

@@ -34,7 +34,7 @@ use super::Shard;
 use super::leader_client::on_owner;
 use corelog_base::local::Lock;
 use corelog_base::services::ServiceKind;
-use corelog_base::{ErrorCode, TopicIdPartition};
+use corelog_base::{ErrorCode, Offset, TopicIdPartition};
 use corelog_cluster::replication::ReplicaFault;
 use corelog_config::ConfigError;
 use corelog_log::Log;
@@ -122,7 +122,7 @@ enum ReadFailure {
     #[error("the metadata of remote segments has not been read yet")]
     NotReady,
     #[error("__remote_log_metadata has no segment with offset {0}")]
-    NoSegment(corelog_base::Offset),
+    NoSegment(Offset),
     #[error("a transaction index cannot be read: {0}")]
     TransactionIndex(String),
     #[error("the object store does not answer in time")]
@@ -147,6 +147,17 @@ impl ReadFailure {
 fn may_lack_records(shard: &Shard, id: TopicIdPartition) -> bool {
     matches!(shard.shared.replica_faults.get(&id), Some(ReplicaFault::Damaged | ReplicaFault::AwaitingReplica))
         && shard.with_image(|image| image.partition(&id).is_some_and(|partition| partition.replicas.len() > 1))
+}
+
+/// `offset`, or the end of its gap if readers no longer wait for that.
+fn skip_gap(shard: &Shard, logs: &RemoteLogs, id: TopicIdPartition, offset: Offset) -> Result<Offset, ReadFailure> {
+    if !logs.gaps.may_skip(&id, shard.now().mono) {
+        return Ok(offset);
+    }
+    with_lineage(shard, logs, id, |log, lineage| {
+        let local_start = log.local_start_offset().max(offset);
+        lineage.next_served(offset).map_or(local_start, |next| next.min(local_start))
+    })
 }
 
 /// Looks at a log of this core together with its remote segments.

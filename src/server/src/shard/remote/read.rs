@@ -4,7 +4,7 @@
 //! leaves its result here and wakes the partition's watches, and the same fetch or the client's next one takes it.
 
 use super::aborted::aborted_transactions;
-use super::{ReadFailure, RemoteLogs, with_lineage};
+use super::{ReadFailure, RemoteLogs, skip_gap, with_lineage};
 use crate::partition::{ConsumerAsk, Fetched, Partition, ReadAsk, Reader};
 use crate::shard::Shard;
 use bytes::Bytes;
@@ -210,12 +210,7 @@ impl Read {
     async fn download(&self) -> Result<Outcome, ReadFailure> {
         let mut offset = self.key.offset;
         loop {
-            if self.logs.gaps.may_skip(&self.key.id, clock::mono()) {
-                offset = with_lineage(&self.shard, &self.logs, self.key.id, |log, lineage| {
-                    let local_start = log.local_start_offset().max(offset);
-                    lineage.next_served(offset).map_or(local_start, |next| next.min(local_start))
-                })?;
-            }
+            offset = skip_gap(&self.shard, &self.logs, self.key.id, offset)?;
             let Some(request) = self.request(offset)? else { return Ok(Outcome::SkipTo(offset)) };
             let (segment, end) = (request.segment.id, request.end_offset);
             let batches = match self.logs.storage.read_batches(request).await {

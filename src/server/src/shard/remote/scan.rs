@@ -27,8 +27,8 @@ pub(super) struct Scanned {
     pub with_uploads: Vec<TopicIdPartition>,
     pub with_deletions: Vec<TopicIdPartition>,
     pub with_unverified: Vec<TopicIdPartition>,
-    /// Each with its first offset that neither tier is known to have.
-    pub gaps: Vec<(TopicIdPartition, Offset)>,
+    /// Each with its first offsets that neither tier is known to have.
+    pub gaps: Vec<(TopicIdPartition, Range<Offset>)>,
     /// The tiered replicas that lead, or have matched a leader's log.
     pub settled: usize,
     /// Names some records that neither tier has.
@@ -95,12 +95,17 @@ impl Scan {
             });
             self.found.with_unverified.extend(unverified.map(|_| id));
             self.found.settled += usize::from(partition.leads().is_some() || partition.follower_lag().is_some());
-            let sizes = partition.leads().map(|_| self.scan_leader(&partition, segments));
+            let sizes = partition.leads().map(|_| self.scan_leader(logs, &partition, segments));
             self.found.sizes.entry(id.topic_id).or_default().add(sizes.unwrap_or_default());
         }
     }
 
-    fn scan_leader(&mut self, partition: &Rc<Partition>, segments: Option<&PartitionSegments>) -> RemoteSizes {
+    fn scan_leader(
+        &mut self,
+        logs: &RemoteLogs,
+        partition: &Rc<Partition>,
+        segments: Option<&PartitionSegments>,
+    ) -> RemoteSizes {
         let mut sizes = segments.map(|segments| self.scan_segments(partition, segments)).unwrap_or_default();
         let last_stable = partition.last_stable_offset();
         let ((segments, bytes), has_upload) = partition.with_log(|log| (log.copy_lag(), log.has_upload(last_stable)));
@@ -112,7 +117,17 @@ impl Scan {
         let allowed_ms = segment_ms.saturating_add(tiered.map_or(0, |it| it.copy_lag_ms.max(0)));
         let overdue_ms = if is_delayed { 0 } else { age_ms.saturating_sub(allowed_ms) };
         [sizes.copy_lag_ms, sizes.copy_overdue_ms] = [age_ms, overdue_ms].map(|ms| ms.max(0) as u64);
-        if partition.with_log(|log| log.is_due_for_upload(now.wall).then(|| log.roll(now))).is_some() {
+        // Followers notice a gap only by an upload after it.
+        let hides_gap = |log: &Log| {
+            log.segment_count() == 1
+                && self.found.gaps.last().is_some_and(|(id, gap)| *id == partition.id && gap.end == log.active_base())
+                && log.not_uploaded_since().is_some()
+                && logs.gaps.deadlines().contains_key(&partition.id)
+        };
+        if partition
+            .with_log(|log| (log.is_due_for_upload(now.wall) || hides_gap(log)).then(|| log.roll(now)))
+            .is_some()
+        {
             self.shard.maintenance.flusher.mark_dirty(partition);
         }
         self.found.with_uploads.extend((has_upload && !is_delayed).then_some(partition.id));
@@ -134,7 +149,7 @@ impl Scan {
         raise_log_start(&self.shard, partition, segments, summary.bytes);
         let (summary, count) = (summarize(Some(summary)), segments.iter().len());
         if let Some(gap) = summary.first_gap.clone() {
-            self.found.gaps.push((partition.id, gap.start));
+            self.found.gaps.push((partition.id, gap.clone()));
             self.found.gap.get_or_insert_with(|| describe_gap(partition, gap));
         }
         if count >= SEGMENTS_PER_STEP {

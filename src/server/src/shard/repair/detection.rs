@@ -90,7 +90,7 @@ fn check_segment_ends(shard: &Rc<Shard>, partition: &Partition) {
 
 async fn verify_gap(shard: Rc<Shard>, id: TopicIdPartition, gap: Range<Offset>) {
     let Some(partition) = shard.partition(&id) else { return };
-    let gap = gap.start.max(partition.start_offset())..gap.end;
+    let gap = gap.start.max(partition.local_start_offset())..gap.end;
     if gap.is_empty() || partition.with_log(|log| log.gaps().explains(gap.clone())) {
         return;
     }
@@ -103,8 +103,10 @@ async fn verify_gap(shard: Rc<Shard>, id: TopicIdPartition, gap: Range<Offset>) 
         // A repair reads the whole log.
         Some(ReplicaFault::Damaged | ReplicaFault::AwaitingReplica) => {}
         Some(_) if is_only_replica(&shard, &id) => {}
+        Some(_) if !matches!(partition.verify(gap.start).await, Verdict::Gap(_) | Verdict::Damaged(_)) => {}
         // The repair follows the other fault.
-        Some(_) => partition.with_log(|log| log.set_damaged(true)),
+        Some(_) if shard.shared.replica_faults.get(&id).is_some() => partition.with_log(|log| log.set_damaged(true)),
+        Some(_) => partition.suspect(gap.start..gap.start.plus(1)),
     }
 }
 

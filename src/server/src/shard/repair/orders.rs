@@ -46,6 +46,10 @@ pub enum OrderError {
     DifferingLeader,
     #[error("the leader lacks offset {0}, which this replica has, so --discard could delete its only copy")]
     IncompleteLeader(Offset),
+    #[error(
+        "the log is still being compared with the leader's, and will be discarded afterwards; /health shows the outcome"
+    )]
+    StillComparing,
     #[error("a rebuild needs metadata.version 3.7-IV2 or later")]
     OldMetadataVersion,
     #[error("the disk has no room for a second copy of the log; --discard deletes the old one first")]
@@ -159,7 +163,7 @@ async fn discard(
     .detach();
     let still_running = async {
         runtime::sleep(COMPARISON_WAIT).await;
-        Ok(())
+        Err(OrderError::StillComparing)
     };
     or(async { outcome.await.unwrap_or(Err(OrderError::NotOpen)) }, still_running).await
 }
@@ -184,8 +188,10 @@ async fn compare_with_leader(shard: &Shard, id: TopicIdPartition, leader: Broker
         let batches = match (ErrorCode::from_wire(data.error_code), &data.records) {
             (ErrorCode::None, Some(Records::Bytes(records))) => Vec::from_iter(intact_offsets(records)),
             (ErrorCode::OffsetOutOfRange, _) => Vec::from_iter(Some(end..end)),
+            // A leader says the same of segments that it has lost before their upload.
             (ErrorCode::OffsetMovedToTieredStorage, _) => {
-                Vec::from_iter(Some(next..own.with_log(|log| log.repair_segment(next).end())))
+                let uploaded = own.with_log(|log| log.tiered_offsets()).filter(|it| it.end > next);
+                Vec::from_iter(Some(next..uploaded.ok_or(OrderError::IncompleteLeader(next))?.end))
             }
             // The operator's order is the only way out under such a leader.
             (ErrorCode::TopicAuthorizationFailed, _) => return Ok(()),
