@@ -98,7 +98,7 @@ async fn verify_gap(shard: Rc<Shard>, id: TopicIdPartition, gap: Range<Offset>) 
         None => verify(&shard, id, gap.start..gap.start.plus(1)).await,
         // The operator accepts all its gaps at once, so none may raise the warning again after a restart.
         Some(ReplicaFault::Damaged) if is_only_replica(&shard, &id) => {
-            _ = partition.update_gaps(|gaps| gaps.note_lost(gap)).await
+            note_lost(&shard, &partition, gap, &shard.shared.replica_faults.cause(&id)).await
         }
         // A repair reads the whole log.
         Some(ReplicaFault::Damaged | ReplicaFault::AwaitingReplica) => {}
@@ -108,6 +108,15 @@ async fn verify_gap(shard: Rc<Shard>, id: TopicIdPartition, gap: Range<Offset>) 
         Some(_) if shard.shared.replica_faults.get(&id).is_some() => partition.with_log(|log| log.set_damaged(true)),
         Some(_) => partition.suspect(gap.start..gap.start.plus(1)),
     }
+}
+
+/// For an only replica. A repair takes these offsets for reported, and a member may get a follower before its repair runs.
+async fn note_lost(shard: &Shard, partition: &Rc<Partition>, offsets: Range<Offset>, cause: &str) {
+    // The remote tier may have them.
+    if shard.is_member() && !partition.is_tiered() {
+        report_loss(shard, partition, Some(offsets.end), cause);
+    }
+    drop(partition.update_gaps(|gaps| gaps.note_lost(offsets)).await);
 }
 
 fn is_only_replica(shard: &Shard, id: &TopicIdPartition) -> bool {
@@ -216,7 +225,7 @@ async fn verify(shard: &Rc<Shard>, id: TopicIdPartition, Range { start: offset, 
         if partition.with_log(|log| log.gaps().is_lost(&(offset..next))) {
             return partition.suspect(next..end);
         }
-        drop(partition.update_gaps(|gaps| gaps.note_lost(offset..next)).await);
+        note_lost(shard, &partition, offset..next, &cause).await;
     }
     let is_open = shard.partition(&id).is_some_and(|open| Rc::ptr_eq(&open, &partition));
     if is_open && !shard.is_member() {
