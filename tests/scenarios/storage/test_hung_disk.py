@@ -1,5 +1,6 @@
 """A disk that hangs holds up no other log directory."""
 
+import itertools
 import os
 import signal
 import subprocess
@@ -12,8 +13,9 @@ from kafka.record.memory_records import MemoryRecordsBuilder
 from harness.cluster import wait_for
 from harness.logs import delete_records
 from harness.loopfs import FaultyFs, LoopFs
+from harness.observe import ADMIN
 from harness.paths import SCRATCH
-from harness.tiered import Standalone
+from harness.tiered import Standalone, health
 
 pytestmark = [pytest.mark.corelog, pytest.mark.loop_mount]
 #: each takes a segment
@@ -79,6 +81,27 @@ def test_logs_that_a_hung_disk_cannot_create_take_no_threads_from_another_disk(l
         created = pool.submit(node.create_topic, "t", [[1]] * 64)
         wait_for(lambda: len(list(healthy.glob("t-*"))) >= 30, "the healthy disk has its half", 30)
     created.result()
+
+
+def test_a_frozen_disk_is_named_and_holds_up_no_append_or_metadata_change(large_disk, make_broker, tmp_path):
+    healthy, keys = tmp_path / "healthy", {"corelog_cores": 1, "corelog_log_dir_stall_timeout_ms": 2000, **ADMIN}
+    node = Standalone(make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, **keys).start())
+    for topic in ("a", "b"):
+        node.create_topic(topic, [[1]])
+        assert node.produce(topic, [b"old"]) == 0
+    topic, hung_topic = ("a", "b") if (healthy / "a-0").exists() else ("b", "a")
+    create = lambda name: node.ask(19, 5, Topics=[{"Name": name, "NumPartitions": 2, "ReplicationFactor": 1}])["Topics"][0]["ErrorCode"]
+    with frozen(large_disk):
+        assert create("new") == 0
+        assert produce_idempotently(node, hung_topic, 1) == REQUEST_TIMED_OUT
+        assert node.ask(20, 5, TopicNames=[hung_topic], TimeoutMs=30000)["Responses"][0]["ErrorCode"] == 0
+        assert create(hung_topic) == 0
+        assert node.produce(topic, [VALUE]) == 0
+        wait_for(lambda: health(node.broker)["stalled_log_dirs"] == [f"{large_disk.path}/data"], "the disk is named", 30)
+    for name, partition in itertools.product(("new", hung_topic), (0, 1)):
+        wait_for(lambda: node.produce(name, [b"new"], partition, via=node.broker) == 0, f"{name}-{partition} is opened", 30)
+    assert node.high_watermark(hung_topic) == 1
+    wait_for(lambda: health(node.broker)["status"] == "ok", "the node is healthy again", 30)
 
 
 def test_rolls_checkpoints_and_retention_go_on_beside_a_hung_disk(disk, make_broker, tmp_path):

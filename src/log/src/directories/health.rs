@@ -110,7 +110,7 @@ impl DirHealth {
         self.0.stalled.swap(is_stalled, Ordering::Relaxed)
     }
 
-    /// True on a member while a write has waited for longer than `corelog.log.dir.stall.timeout.ms`.
+    /// True while a write has waited for longer than `corelog.log.dir.stall.timeout.ms`.
     pub fn is_stalled(&self) -> bool {
         self.0.stalled.load(Ordering::Relaxed)
     }

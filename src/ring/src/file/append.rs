@@ -4,6 +4,7 @@
 //! but not always: of large appends to new blocks a part goes to workers too, which costs a third more in all. So on both
 //! (and on tmpfs, which cannot block) a plain `pwritev` on the shard is taken while the device is healthy; after a second
 //! one that waited over 5 ms the disk's threads do it until their writes are quick again, so that a slow disk stalls no shard.
+//! That leaves the first slow write on the shard, so a node with several disks never takes the risk: see [`isolate_disks`].
 
 use crate::cold::residency::{KnownResidency, Residency};
 use crate::file::read_failures::ReadFailures;
@@ -12,9 +13,21 @@ use crate::fs::FsKind;
 use crate::process::{KernelVersion, kernel_version};
 use corelog_base::Instant;
 use std::collections::HashMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
+
+static ARE_DISKS_ISOLATED: AtomicBool = AtomicBool::new(false);
+
+/// Sends all plain appends to their disks' threads from now on, if `dirs` are on more than one device. Blocking.
+pub fn isolate_disks<'a>(dirs: impl Iterator<Item = &'a Path>) {
+    let mut devices = dirs.filter(|_| !crate::sim::is_active()).filter_map(|dir| Some(dir.metadata().ok()?.dev()));
+    if devices.next().is_some_and(|first| devices.any(|other| other != first)) {
+        ARE_DISKS_ISOLATED.store(true, Ordering::Relaxed);
+    }
+}
 
 /// The ways an append can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,9 +48,10 @@ impl AppendPath {
     }
 
     /// For the log at start.
-    pub const fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Ring => "asynchronous write",
+            Self::Plain if ARE_DISKS_ISOLATED.load(Ordering::Relaxed) => "the threads of the disk",
             Self::Plain => "pwritev while the device is healthy, else asynchronous write",
         }
     }
@@ -164,10 +178,16 @@ impl Device {
         self.was_slow_lately(now) || self.probing_writes.load(Ordering::Relaxed) > 0 || self.stuck_writes.exist(now)
     }
 
+    /// See [`isolate_disks`].
+    #[inline]
+    pub(super) fn is_isolated(&self) -> bool {
+        ARE_DISKS_ISOLATED.load(Ordering::Relaxed) && self.path == AppendPath::Plain
+    }
+
     /// Whether a write of `len` bytes belongs on the disk's threads.
     #[inline]
     pub(super) fn needs_worker(&self, now: Instant, len: usize) -> bool {
-        self.is_slow(now) || (len > WATCHED_WRITE_BYTES_MAX && self.is_watched(now))
+        self.is_isolated() || self.is_slow(now) || (len > WATCHED_WRITE_BYTES_MAX && self.is_watched(now))
     }
 
     /// Whether a plain write that begins at `now` has to tell [`Self::plain_write_took`] if its thread waited.

@@ -5,6 +5,7 @@ pub(crate) mod descriptor;
 mod durable;
 #[cfg(any(test, feature = "test-support"))]
 pub mod fault;
+mod locked_reads;
 mod read;
 mod read_failures;
 mod recent_writes;
@@ -93,8 +94,10 @@ struct Inner {
     _counted: Counted,
     device: Arc<Device>,
     disk: Disk,
-    /// The appends that are on the disk's threads.
+    /// The appends and truncations that are on the disk's threads.
     worker_writes: AtomicU32,
+    /// The reads that those appends let finish first.
+    core_reads: AtomicU32,
     /// Where the blocks reserved for appends end.
     reserved_to: AtomicU64,
     /// See [`File::cuts`].
@@ -115,6 +118,7 @@ impl Inner {
             device,
             last_close: None,
             disk: Disk::of(path),
+            core_reads: AtomicU32::new(0),
             worker_writes: AtomicU32::new(0),
             reserved_to: AtomicU64::new(0),
             cuts: AtomicU64::new(0),
@@ -133,7 +137,8 @@ impl Drop for Inner {
             && self.device.is_local()
             && Core::try_with(|_| ()).is_some()
             && file.metadata().is_ok_and(|it| {
-                it.nlink() == 0 && (it.len() >= SLOW_CLOSE_BYTES_MIN || self.device.is_slow(crate::clock::mono()))
+                it.nlink() == 0
+                    && (it.len() >= SLOW_CLOSE_BYTES_MIN || self.device.needs_worker(crate::clock::mono(), 0))
             })
         {
             self.last_close = Some(LastClose(file.try_clone().ok(), self.disk));
@@ -218,11 +223,6 @@ impl File {
         self.0.disk
     }
 
-    /// Whether a read could sleep behind an append, even if its pages are cached.
-    pub(crate) fn may_be_locked(&self) -> bool {
-        self.0.device.locks_out_readers && self.0.worker_writes.load(Ordering::Relaxed) > 0
-    }
-
     pub(super) fn cold_chunks(&self) -> &ColdChunks {
         &self.0.cold
     }
@@ -249,7 +249,10 @@ impl File {
     pub fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.cold.truncate(len);
         self.0.tail.forget();
+        self.0.worker_writes.fetch_add(1, Ordering::SeqCst);
+        self.wait_for_core_reads();
         let result = self.0.file.set_len(len);
+        self.0.worker_writes.fetch_sub(1, Ordering::Relaxed);
         // Counted last. Otherwise another core could read ahead the old bytes and keep them under the new count.
         self.0.cuts.fetch_add(1, Ordering::Release);
         result

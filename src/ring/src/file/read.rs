@@ -78,7 +78,9 @@ impl File {
             let uncached = uncached && self.0.device.uncached_reads();
             let flags = if uncached { RWF_DONTCACHE } else { 0 };
             // The ring would retry such a read on the core, and wait there for the file's lock.
-            let may_block = self.may_be_locked() || self.0.device.is_slow(crate::clock::mono());
+            let may_block = self.may_be_locked()
+                || (self.0.device.locks_out_readers && self.0.device.is_isolated())
+                || self.0.device.is_slow(crate::clock::mono());
             let mut from_ring = None;
             // Only a read that leaves the core occupies one of the ring's workers.
             let permit = off_core.then(|| self.disk().ring_permit());
@@ -98,7 +100,7 @@ impl File {
                 Some(result) => (result, buffer),
                 None => {
                     let file = self.clone();
-                    self.disk().run_read(move || (file.plain_read(&mut buffer, pos, want, flags), buffer)).await
+                    self.disk().run_read(move || (file.read_on_worker(&mut buffer, pos, want, flags), buffer)).await
                 }
             };
             match result {
@@ -124,6 +126,17 @@ impl File {
         // A try that finds nothing has the kernel begin to read: what then comes shall not stay either.
         let uncached = cold == ColdBytes::PassThrough && self.0.device.uncached_reads();
         self.plain_read(buffer, pos, len, libc::RWF_NOWAIT | if uncached { RWF_DONTCACHE } else { 0 })
+    }
+
+    /// A response has the records of other disks too, so cached bytes must not wait for an append.
+    fn read_on_worker(&self, buffer: &mut Buffer, pos: u64, len: usize, flags: i32) -> io::Result<usize> {
+        if self.0.device.locks_out_readers {
+            let unlocked = self.plain_read(buffer, pos, len, flags | libc::RWF_NOWAIT).ok().filter(|read| *read > 0);
+            if let Some(read) = unlocked.or_else(|| self.read_mapped(buffer, pos, len)) {
+                return Ok(read);
+            }
+        }
+        self.plain_read(buffer, pos, len, flags)
     }
 
     /// One read on the calling thread, behind what `buffer` holds.

@@ -121,12 +121,15 @@ impl File {
     fn write_on_worker(&self, parts: Vec<Bytes>, pos: u64) -> Blocking<io::Result<usize>> {
         let (file, probes) = (self.clone(), u64::from(self.0.device.was_slow_lately(clock::mono())));
         self.0.device.probing_writes.fetch_add(probes, Ordering::Relaxed);
-        self.0.worker_writes.fetch_add(1, Ordering::Relaxed);
+        self.0.worker_writes.fetch_add(1, Ordering::SeqCst);
         self.disk().run_append(move || {
-            let (begun, waits, cpu_ns) = (clock::mono(), limits::thread_waits(), clock::cpu_of_this_thread());
+            file.wait_for_core_reads();
+            let begun = clock::mono();
+            let before = file.0.device.is_watched(begun).then(|| (limits::thread_waits(), clock::cpu_of_this_thread()));
             let result = file.reserve_and_write(&io_slices(&parts), pos, begun);
             let ended = clock::mono();
             file.0.device.plain_write_took(begun, ended, || {
+                let (waits, cpu_ns) = before?;
                 let cpu = Duration::from_nanos(clock::cpu_of_this_thread().saturating_sub(cpu_ns));
                 Some(limits::thread_waits() != waits && ended.since(begun) > cpu + SLOW_WRITE)
             });

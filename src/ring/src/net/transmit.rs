@@ -169,10 +169,10 @@ impl Stream {
                 self.send_buffer(bytes, if left > 0 { libc::MSG_MORE } else { 0 }).await?;
                 continue;
             };
-            if file.may_be_locked() {
+            let Some(sent) = file.unless_locked(|| self.sendfile_now(file, position, chunk)) else {
                 return Box::pin(self.read_and_send(file, position, left)).await;
-            }
-            match self.sendfile_now(file, position, chunk) {
+            };
+            match sent {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(sent) => {
                     position += sent as u64;

@@ -79,7 +79,7 @@ impl Disk {
         run_on(if self.is_awaited { &group.awaited } else { &group.general }, job)
     }
 
-    /// For opening and creating logs, which a metadata change waits for.
+    /// For opening, creating and renaming logs, which a metadata change waits for.
     pub fn run_open<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
         run_on(&self.group().opens, job)
     }

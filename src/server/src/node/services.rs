@@ -86,6 +86,9 @@ impl Server {
     pub fn into_services(self, node: NodeResources) -> (Arc<SharedServices>, Held) {
         let Self { config, held, tls, outbound, sasl } = self;
         let NodeResources { identity, log_dirs, controller, metadata_dir, audit, descriptors } = node;
+        if config.settings.flag("corelog.log.dir.isolation.enable") {
+            corelog_ring::append::isolate_disks(log_dirs.dirs().iter().map(|dir| dir.path()));
+        }
         let service_budget = ServiceBudget::new(memory_limit(&config, BUDGET_KEY), descriptors, &services_on(&config));
         let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
         let request_memory = config.network.request_memory_bytes.unwrap_or_else(|| limits::part_of_memory(4));
@@ -95,6 +98,7 @@ impl Server {
             stray_logs: Default::default(),
             log_warnings: Default::default(),
             held_tombstones: Default::default(),
+            busy_names: Default::default(),
             has_controller_refused: Default::default(),
             refuses_connections: false.into(),
             session_renewed: Default::default(),

@@ -27,6 +27,7 @@ pub async fn close_logs(shard: &Rc<Shard>) -> bool {
     let dirs = shard.shared.log_dirs.clone();
     let threads = shard.live().settings.number("num.recovery.threads.per.data.dir");
     runtime::blocking(move || dirs.close_all(logs, threads)).await;
+    shard.shared.busy_names.until_all_free().await;
     whole
 }
 

@@ -4,6 +4,7 @@ use super::{Shard, repair};
 use crate::partition::Partition;
 use crate::shard::replicas::WarningKind;
 use corelog_base::{TopicIdPartition, TopicPartition};
+use corelog_cluster::peer::before;
 use corelog_cluster::replication::ReplicaFault;
 use corelog_config::TopicConfig;
 use corelog_log::Log;
@@ -14,8 +15,10 @@ use corelog_metadata::{MetadataDelta, MetadataImage, PartitionRegistration};
 use corelog_ring::{errno, runtime};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 const LOGS_PER_TURN: usize = 128;
+const PROGRESS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A partition of which this node has a replica.
 pub(super) type Gained = (TopicIdPartition, TopicPartition, Arc<PartitionRegistration>);
@@ -34,10 +37,15 @@ pub fn wanted_logs(shard: &Shard, image: &MetadataImage) -> Vec<Wanted> {
 
 /// Opens logs side by side on the threads of their disks, those that are not open already.
 pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: Vec<Gained>) {
-    let mut opening = Vec::new();
+    let (mut opening, busy_names) = (Vec::new(), &shard.shared.busy_names);
+    let mut wait = DiskWait { shard, given_up: Vec::new() };
     for (step, (gained, settings)) in (1..).zip(with_settings(shard, image, gained)) {
         if step % LOGS_PER_TURN == 0 {
             runtime::yield_now().await;
+        }
+        if busy_names.contains(&gained.1) && wait.on_disk(&gained.1, busy_names.until_free(&gained.1)).await.is_none() {
+            open_later(shard, gained.0, &gained.1);
+            continue;
         }
         if shard.shared.log_dirs.is_missing(&gained.0) {
             // The start told how many there are.
@@ -60,18 +68,68 @@ pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: 
         let (dirs, now) = (shard.shared.log_dirs.clone(), shard.now());
         let had_fault = shard.shared.replica_faults.get(&gained.0).is_some();
         let open = if had_fault { LogDirs::reopen } else { LogDirs::open_or_create };
+        let is_new = dirs.of_partition(&wanted.name).is_none();
         let open = dirs.choose_disk(&wanted).run_open(move || open(&dirs, &wanted, now));
-        opening.push((gained, settings, open));
+        opening.push((gained, settings, open, is_new));
     }
-    for (step, (gained, settings, open)) in (1..).zip(opening) {
+    for (step, (gained, settings, mut open, is_new)) in (1..).zip(opening) {
         if step % LOGS_PER_TURN == 0 {
             runtime::yield_now().await;
         }
-        match open.await {
-            Ok(log) => insert(shard, gained, &settings, log),
-            Err(e) => open_failed(shard, gained.0, &gained.1, &e),
+        // An existing log may take any time to recover.
+        let opened = if is_new { wait.on_disk(&gained.1, &mut open).await } else { Some((&mut open).await) };
+        match opened {
+            Some(Ok(log)) => insert(shard, gained, &settings, log),
+            Some(Err(e)) => open_failed(shard, gained.0, &gained.1, &e),
+            None => {
+                let (shared, turn) = (shard.shared.clone(), busy_names.enqueue(&gained.1));
+                let waiting = shared.log_dirs.of_partition(&gained.1).map(|dir| dir.health().begin_wait());
+                runtime::spawn(async move {
+                    drop((open.await, waiting));
+                    shared.busy_names.end(turn);
+                })
+                .detach();
+                open_later(shard, gained.0, &gained.1);
+            }
         }
     }
+}
+
+/// Keeps one of several log directories from holding up a metadata change.
+struct DiskWait<'a> {
+    shard: &'a Shard,
+    given_up: Vec<Option<usize>>,
+}
+
+impl DiskWait<'_> {
+    /// `None` if the directory of `name` makes no progress.
+    async fn on_disk<T>(&mut self, name: &TopicPartition, work: impl Future<Output = T>) -> Option<T> {
+        let (dirs, mut work) = (&self.shard.shared.log_dirs, std::pin::pin!(work));
+        if dirs.dirs().len() < 2 {
+            return Some(work.await);
+        }
+        let dir = dirs.number_of_partition(name);
+        while !self.given_up.contains(&dir) && !dirs.of_partition(name).is_some_and(|dir| dir.health().is_stalled()) {
+            let progress = dirs.opened_or_deleted();
+            if let Some(done) = before(self.shard.now().mono.plus(PROGRESS_WAIT_MAX), work.as_mut()).await {
+                return Some(done);
+            }
+            self.given_up.extend((dirs.opened_or_deleted() == progress).then_some(dir));
+        }
+        futures_lite::future::poll_once(work).await
+    }
+}
+
+/// The replica is offline until a retry finds its name free.
+fn open_later(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition) {
+    const CAUSE: &str = "its log directory makes no progress";
+    if shard.is_member() {
+        repair::set_fault(shard, id, name, ReplicaFault::NoResources, CAUSE);
+    } else {
+        tracing::warn!(topic = %name.topic, partition = %name, error = CAUSE, "cannot open the log; retrying");
+        shard.maintenance.full_disks.wait_for_descriptors(shard, id);
+    }
+    shard.replicas.set_offline(id);
 }
 
 /// Opens what found no space before, now that there is some. True when nothing is left.

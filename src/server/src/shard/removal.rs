@@ -1,27 +1,42 @@
 //! Removes the replicas of deleted topics and those that were reassigned to other brokers.
 //!
-//! A log's directory and checkpoints go by topic name and partition. When a removal returns, nothing uses that name any
-//! more, so any core may create a log under it.
+//! A log's directory and checkpoints go by topic name and partition. So no core opens a log while its name is
+//! [busy](super::replicas::BusyNames).
 
 use super::Shard;
 use super::maintenance::housekeeping::write_checkpoints;
 use super::maintenance::stray_logs;
-use super::replicas::{Retirement, retire};
+use super::replicas::{Lease, Retirement, Turn, retire};
 use super::stop::RELEASE_TRIES;
 use crate::partition::Partition;
+use corelog_base::local::{join_all, oneshot};
 use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition};
+use corelog_cluster::peer::before;
 use corelog_log::directories::dirs::LogDirs;
 use corelog_log::removal::deleted::remove_dir_after;
 use corelog_metadata::{CleanSince, MetadataDelta, MetadataImage};
 use corelog_ring::retry::SHORTAGE_PAUSE;
 use corelog_ring::{errno, runtime};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// With several log directories, a metadata change waits no longer for the removals on one of them.
+const REMOVAL_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// A replica that no longer serves, and whose files are still there.
+struct Retired {
+    id: TopicIdPartition,
+    name: TopicPartition,
+    partition: Option<Rc<Partition>>,
+    lease: Lease,
+    turn: Turn,
+    /// `None` for a deleted topic.
+    clean_since: Option<CleanSince>,
+}
 
 /// The partitions of deleted topics whose name belongs to a new topic in `image`.
 pub(super) fn replaced<'a>(
@@ -37,22 +52,50 @@ pub(super) async fn remove(
     replicas: impl Iterator<Item = (TopicIdPartition, TopicPartition)>,
     error: ErrorCode,
 ) {
-    let mut removed = Vec::new();
+    let mut by_dir = BTreeMap::<_, Vec<_>>::new();
     for (id, name) in replicas {
         if shard.replicas.is_offline(&id) || shard.replicas.open().contains_key(&id) {
-            removed.push((id, name, retire(shard, id, Retirement::Removed(error))));
+            let (partition, lease) = retire(shard, id, Retirement::Removed(error));
+            let clean_since = shard.with_image(|image| image.partition(&id).map(|it| it.clean_since));
+            let turn = shard.shared.busy_names.enqueue(&name);
+            by_dir.entry(shard.shared.log_dirs.number_of_partition(&name)).or_default().push(Retired {
+                id,
+                name,
+                partition,
+                lease,
+                turn,
+                clean_since,
+            });
         }
         if shard.borrow_image().topic_by_id(&id.topic_id).is_none() {
             shard.stats.produced.forget(id.topic_id);
         }
     }
-    if removed.is_empty() {
+    if by_dir.is_empty() {
         return;
     }
-    let mut dirs = BTreeSet::new();
-    for (id, name, (partition, lease)) in removed {
+    let start = |replicas| {
+        let (shard, (done, until_done)) = (shard.clone(), oneshot());
+        runtime::spawn(async move {
+            remove_files(&shard, replicas).await;
+            done.send(());
+        })
+        .detach();
+        until_done
+    };
+    let all_done = join_all(by_dir.into_values().map(start).collect());
+    if shard.shared.log_dirs.dirs().len() > 1 {
+        before(shard.now().mono.plus(REMOVAL_WAIT_MAX), all_done).await;
+    } else {
+        all_done.await;
+    }
+}
+
+async fn remove_files(shard: &Shard, replicas: Vec<Retired>) {
+    let (mut dirs, mut turns) = (Vec::new(), Vec::new());
+    for Retired { id, name, partition, lease, turn, clean_since } in replicas {
         lease.granted().await;
-        let clean_since = shard.with_image(|image| image.partition(&id).map(|it| it.clean_since));
+        shard.shared.busy_names.until_turn(&turn).await;
         let removal = match &partition {
             Some(open) if clean_since.is_some_and(|since| open.may_have_only_copy(since)) => Removal::Keep,
             Some(_) => Removal::Delete,
@@ -64,9 +107,12 @@ pub(super) async fn remove(
         // A job may have added one while it ended.
         shard.shared.log_warnings.forget(&id);
         dirs.extend(shard.shared.log_dirs.number_of_partition(&name));
+        let _waiting = shard.shared.log_dirs.of_partition(&name).map(|dir| dir.health().begin_wait());
         delete(shard, id, name, removal).await;
+        turns.push(turn);
     }
     write_checkpoints(shard, dirs).await;
+    turns.into_iter().for_each(|turn| shard.shared.busy_names.end(turn));
 }
 
 /// A task that holds the partition is waited for a few seconds. A disk operation is always waited for: if it ran later,
@@ -126,7 +172,7 @@ async fn delete(shard: &Shard, id: TopicIdPartition, name: TopicPartition, remov
     let delay = shard.topic_config(&shard.image(), &name.topic).file_delete_delay_ms;
     let renamed = loop {
         let (dirs, name) = (shard.shared.log_dirs.clone(), name.clone());
-        match dirs.disk_of(&name).run(move || removal.run(&dirs, id, &name)).await {
+        match dirs.disk_of(&name).run_open(move || removal.run(&dirs, id, &name)).await {
             Err(e) if errno::is_out_of_descriptors(&e) && !shard.is_stopping() => runtime::sleep(SHORTAGE_PAUSE).await,
             renamed => break renamed,
         }

@@ -74,6 +74,8 @@ pub struct SharedServices {
     pub log_warnings: LogWarnings,
     /// What compaction keeps for replicas that are out of sync.
     pub held_tombstones: HeldTombstones,
+    /// The logs that are being removed, or whose creation waits for a disk.
+    pub busy_names: super::replicas::BusyNames,
     /// True on a member while a core or the replay of metadata is stalled.
     pub refuses_connections: AtomicBool,
     /// When the last heartbeat was sent that found this broker unfenced.

@@ -4,7 +4,7 @@
 
 use super::Member;
 use crate::shard::replication::has_session_expired;
-use crate::shard::{CONTROLLER, ShardIndex};
+use crate::shard::{CONTROLLER, Shard, ShardIndex};
 use corelog_base::{BrokerId, Offset};
 use corelog_log::directories::dir::LogDir;
 use corelog_metadata::{MetadataDelta, MetadataImage};
@@ -157,14 +157,7 @@ impl Watcher {
         for (dir, (stall, withdrawal)) in shard.shared.log_dirs.dirs().iter().zip(&mut self.dirs) {
             let health = dir.health();
             let is_stalled = stall.count_unless(is_core_busy, health.check_progress()) >= self.limit;
-            match (health.set_stalled(is_stalled), is_stalled) {
-                (false, true) => tracing::error!(
-                    dir = %dir.path().display(),
-                    "log dir is stalled: a write has not completed within corelog.log.dir.stall.timeout.ms"
-                ),
-                (true, false) => tracing::info!(dir = %dir.path().display(), "log dir completes writes again"),
-                _ => {}
-            }
+            set_stalled(dir, is_stalled);
             if withdrawal.check(!is_stalled && !health.is_full()) {
                 set_withdrawn(&self.member, dir, withdrawal.is_withdrawn);
             }
@@ -217,6 +210,30 @@ impl Watcher {
         let is_current = member.committed.borrow().as_ref().is_none_or(|image| image.offset() <= published.0);
         let has_progressed = std::mem::replace(&mut self.published, published) != published;
         self.publisher.count(is_current || has_progressed) >= self.limit
+    }
+}
+
+fn set_stalled(dir: &LogDir, is_stalled: bool) {
+    match (dir.health().set_stalled(is_stalled), is_stalled) {
+        (false, true) => tracing::error!(
+            dir = %dir.path().display(),
+            "log dir is stalled: a write has not completed within corelog.log.dir.stall.timeout.ms"
+        ),
+        (true, false) => tracing::info!(dir = %dir.path().display(), "log dir completes writes again"),
+        _ => {}
+    }
+}
+
+/// A standalone node only reports a stalled directory, so it checks less often.
+pub async fn report_stalled_dirs(shard: Rc<Shard>) {
+    const CHECKS_PER_TIMEOUT: u32 = 2;
+    let timeout = Duration::from_millis(shard.shared.config.settings.number("corelog.log.dir.stall.timeout.ms"));
+    let mut dirs = Vec::from_iter(shard.shared.log_dirs.dirs().iter().map(|dir| (dir, Stall::default())));
+    while !shard.is_stopping() {
+        runtime::sleep(timeout / CHECKS_PER_TIMEOUT).await;
+        for (dir, stall) in &mut dirs {
+            set_stalled(dir, stall.count(dir.health().check_progress()) >= CHECKS_PER_TIMEOUT);
+        }
     }
 }
 

@@ -1,9 +1,12 @@
 //! The life cycle of one core's replicas: the table of open ones, the offline ones, and the jobs that work on their logs.
 
+mod busy_names;
 mod leases;
 mod lost_records;
 mod warnings;
 
+pub use busy_names::BusyNames;
+pub(super) use busy_names::Turn;
 pub use leases::{Job, Lease};
 pub(super) use lost_records::{forget_expired_loss, report_earlier_loss, report_loss};
 pub use warnings::{LogWarning, LogWarnings, WarningKind};
