@@ -97,7 +97,7 @@ def test_a_frozen_disk_is_named_and_holds_up_no_append_or_metadata_change(large_
         assert node.ask(20, 5, TopicNames=[hung_topic], TimeoutMs=30000)["Responses"][0]["ErrorCode"] == 0
         assert create(hung_topic) == 0
         assert node.produce(topic, [VALUE]) == 0
-        wait_for(lambda: health(node.broker)["stalled_log_dirs"] == [f"{large_disk.path}/data"], "the disk is named", 30)
+        wait_for(lambda: health(node.broker).get("stalled_log_dirs") == [f"{large_disk.path}/data"], "the disk is named", 30)
     for name, partition in itertools.product(("new", hung_topic), (0, 1)):
         wait_for(lambda: node.produce(name, [b"new"], partition, via=node.broker) == 0, f"{name}-{partition} is opened", 30)
     assert node.high_watermark(hung_topic) == 1

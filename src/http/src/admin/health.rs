@@ -103,6 +103,9 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         "failed_services": Vec::from_iter(failed_services.iter().map(service_json)),
         "warnings": Vec::from_iter(cluster.warnings.iter().map(warning_json)),
     });
+    if member.is_some() || !stalled.is_empty() {
+        report["stalled_log_dirs"] = stalled.into();
+    }
     if !log_warnings.is_empty() {
         report["log_warnings"] = log_warnings.iter().map(log_warning_json).collect();
     }
@@ -123,7 +126,6 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     if let (Some(member), Some(report)) = (member, report.as_object_mut()) {
         report.insert("membership".into(), member.standing().name().into());
         report.insert("active_controller".into(), member.facts.active_controller.map(|id| id.0).into());
-        report.insert("stalled_log_dirs".into(), stalled.into());
         report.insert("unhealthy_replicas".into(), fault_count.into());
         report.insert("replica_faults".into(), faults.iter().map(fault_json).collect());
         report
