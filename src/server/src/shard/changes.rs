@@ -12,7 +12,7 @@ use corelog_metadata::store::{MetadataLog, StoreError};
 use corelog_metadata::{MetadataDelta, MetadataImage};
 use corelog_ring::{process, runtime};
 use std::any::Any;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -20,9 +20,6 @@ use std::sync::Arc;
 
 /// The core that writes the metadata log.
 pub const CONTROLLER: ShardIndex = ShardIndex(0);
-
-/// Behind a longer queue decisions stay on the core. That slows the intake of requests, whose clients may not wait for answers.
-const POOLED_QUEUE_MAX: usize = 64;
 
 /// Types are erased, so that the writer is compiled once and not for each kind of change.
 type Decide = Box<dyn FnOnce(&MetadataImage, &Circumstances) -> Decision<AnyResponse> + Send>;
@@ -32,8 +29,6 @@ type AnyResponse = Box<dyn Any + Send>;
 #[derive(Default)]
 pub struct MetadataWriter {
     turn: Lock,
-    /// The changes that wait for their turn.
-    queued: Cell<usize>,
     /// Held while the cores open or remove logs.
     publishing: Lock,
     log: RefCell<Option<MetadataLog>>,
@@ -71,16 +66,11 @@ impl MetadataWriter {
         if shard.is_controller() {
             return shard.control.decide(|_, image, at| decide(image, at)).await;
         }
-        self.queued.update(|queued| queued + 1);
         let _turn = self.turn.lock().await;
-        self.queued.update(|queued| queued - 1);
         let log = self.log.borrow_mut().take();
         let Some(mut log) = log else { return Err(ErrorCode::NotController) };
         let circumstances = Circumstances::new(shard.now(), log.next_offset());
-        let image = shard.image();
-        // A client chooses what a decision costs, and this core also serves partitions.
-        let decide = move || decide(&image, &circumstances);
-        let decision = if self.queued.get() < POOLED_QUEUE_MAX { runtime::blocking(decide).await } else { decide() };
+        let decision = decide(&shard.image(), &circumstances);
         if decision.records.is_empty() {
             *self.log.borrow_mut() = Some(log);
             return Ok(decision.response);
