@@ -268,7 +268,7 @@ impl Manager {
         let log = on_owner(&self.metadata.shard, id, |_, it| ready((it.name.topic.clone(), it.start_offset()))).await;
         let Some(((topic, log_start), missing)) = log.zip(self.gaps.borrow().get(&id).copied()) else { return Ok(()) };
         let Metadata { shard, logs } = &self.metadata;
-        self.metadata.fill_gap(id, topic, missing, log_start).await?;
+        let may_be_stored = self.metadata.fill_gap(id, topic, missing, log_start).await?;
         // A listing proves nothing of a wrong store, and a restore's bucket may still be filling.
         self.metadata
             .require_owner(self.metadata.check_interval())
@@ -276,8 +276,12 @@ impl Manager {
             .inspect_err(|_| shard.remote.rebuilds.forget(&id))?;
         if !logs.ownership.is_restored() {
             let has_followers = shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() > 1));
-            let wait = shard.shared.config.member.as_ref().filter(|_| has_followers).map(|it| it.repair_reader_wait);
-            logs.gaps.deadlines().entry(id).or_insert(shard.now().mono.plus(wait.unwrap_or_default()));
+            let wait_ms = if has_followers || may_be_stored {
+                shard.shared.config.settings.number("corelog.repair.reader.wait.ms")
+            } else {
+                0
+            };
+            logs.gaps.deadlines().entry(id).or_insert(shard.now().mono.plus_ms(wait_ms));
         }
         Ok(())
     }

@@ -45,21 +45,24 @@ pub(super) struct Listed {
 }
 
 impl Metadata {
-    /// For a partition of which no known segment has the offset `missing`.
+    /// For a partition of which no known segment has the offset `missing`. False if a listing has just found no object that
+    /// starts there, not even without a manifest.
     pub(super) async fn fill_gap(
         &self,
         id: TopicIdPartition,
         topic: Arc<str>,
         missing: Offset,
         log_start: Offset,
-    ) -> Result<(), String> {
-        if self.shard.remote.rebuilds.is_due(id, missing) {
-            self.catch_up(id).await?;
-            let stored = self.logs.storage.list_segments(&topic, id).await.map_err(|error| error.to_string())?;
-            self.rebuild(id, &topic, log_start, stored).await?.unrecorded.map_or(Ok(()), Err)?;
-            self.shard.remote.rebuilds.0.borrow_mut().insert(id, (missing, clock::mono()));
+    ) -> Result<bool, String> {
+        if !self.shard.remote.rebuilds.is_due(id, missing) {
+            return Ok(true);
         }
-        Ok(())
+        self.catch_up(id).await?;
+        let stored = self.logs.storage.list_segments(&topic, id).await.map_err(|error| error.to_string())?;
+        let may_be_stored = stored.iter().any(|it| it.segment.start_offset == missing);
+        self.rebuild(id, &topic, log_start, stored).await?.unrecorded.map_or(Ok(()), Err)?;
+        self.shard.remote.rebuilds.0.borrow_mut().insert(id, (missing, clock::mono()));
+        Ok(may_be_stored)
     }
 
     /// Segments before `log_start` stay unknown, so that nothing deletes them. Without a ready index nothing is recorded.
