@@ -96,6 +96,11 @@ impl StateBudget {
         Self(StateKind::ALL.map(|kind| Budget::default().with(kind.name(), Memory::Shared(shared.clone(), kind))))
     }
 
+    /// A coordinator has loaded. What that took beyond the limit does not count against the overdraft for updates.
+    pub fn note_loaded(&self) {
+        self.0.iter().filter_map(Budget::shared).for_each(|(shared, kind)| shared.note_loaded(kind));
+    }
+
     /// The budget of one kind.
     pub fn of(&self, kind: StateKind) -> &Budget {
         &self.0[kind as usize]
@@ -232,7 +237,7 @@ impl Budget {
             Claim::New if more > SMALL_OWNER_BYTES_MAX => (0, limit - limit / 4),
             Claim::New => (0, limit - limit / 8),
             Claim::Growth(held) => (held, limit.saturating_sub(for_others)),
-            Claim::Update(held) => (held, limit + shared.map_or(0, |shared| shared.bytes / 16)),
+            Claim::Update(held) => (held, self.shared().map_or(limit, |(shared, kind)| shared.update_limit(kind))),
         };
         if held.saturating_add(more) > self.owner_limit() {
             return Err(Exceeded::Owner);

@@ -9,6 +9,8 @@ use corelog_ring::runtime;
 
 /// The most one compressed batch may unpack to.
 const UNPACKED_BYTES_MAX: usize = 64 << 20;
+/// All coordinators of a core load together, so a whole read is too much for one turn.
+const RECORDS_PER_TURN: i64 = 500;
 
 /// Why a log was not read to its end.
 #[derive(Debug)]
@@ -37,10 +39,15 @@ pub async fn load(
         if chunk.is_empty() {
             return Ok(next);
         }
-        let before = next;
+        let (before, mut records) = (next, 0);
         for batch in batches(&chunk) {
             let Ok(batch) = batch else { break };
             next = replay(&batch, next, &mut take)?;
+            records += i64::from(batch.header().count());
+            if records >= RECORDS_PER_TURN {
+                records = 0;
+                runtime::yield_now().await;
+            }
         }
         if next == before {
             return Err(unreadable(next, "the batch cannot be read"));

@@ -113,6 +113,15 @@ pub struct Unreadable {
     pub why: String,
 }
 
+/// The log end offsets that recovery found after a crash.
+#[derive(Clone, Copy)]
+pub struct Crash<'a> {
+    /// That of the coordinator's log.
+    pub own_end: Offset,
+    /// That of another log, with its topic's id.
+    pub end_of: &'a dyn Fn(&TopicPartition) -> Option<(Uuid, Offset)>,
+}
+
 /// The outcome of one step, in order.
 pub struct Effects<M: Machine> {
     /// To be appended, in this order.
@@ -193,6 +202,11 @@ pub trait Machine: Sized + 'static {
     /// The coordinator does not serve, and writes nothing.
     fn replay(&mut self, entry: Entry, began: Now) -> Result<(), Unreadable>;
 
+    /// Does a bounded part of the work between the replay and [`loaded`](Self::loaded). Returns true when none is left.
+    fn prepare(&mut self, _: Option<Crash>, _: &mut Step<Self>) -> bool {
+        true
+    }
+
     /// The log has been read to its end; the partition is led in `epoch`.
     fn loaded(&mut self, epoch: LeaderEpoch, step: &mut Step<Self>);
 
@@ -233,14 +247,9 @@ pub trait Machine: Sized + 'static {
     /// These topics (name and id) are gone.
     fn topics_deleted(&mut self, topics: &[(String, Uuid)], step: &mut Step<Self>);
 
-    /// The log has been read after a crash: `crash` is where it ended then, `end_of` knows that of other logs, with
-    /// their topics' ids. For machines that keep offsets of other logs.
-    fn bound_by_log_ends(
-        &mut self,
-        _crash: Offset,
-        _end_of: &dyn Fn(&TopicPartition) -> Option<(Uuid, Offset)>,
-        _step: &mut Step<Self>,
-    ) {
+    /// Frees its state as the iterator advances. Each item is the number of entries freed.
+    fn unload(self) -> impl Iterator<Item = usize> {
+        std::iter::empty()
     }
 
     /// The answer that says `error` and nothing else: what a coordinator says that is loading (14), is not the

@@ -5,10 +5,11 @@
 //! outcome of each append is told to the machine in that order ([`Pipeline`] knows what may go when, and what fails
 //! with what). No borrow is held across an await.
 
+mod loading;
+
 use super::backlog::Backlog;
-use super::load::{self, LoadError};
 use super::log::{CoordinatorLog, Pending};
-use super::machine::{Effects, Entry, Machine, Step, Token, Unreadable};
+use super::machine::{Effects, Machine, Step, Token};
 use super::outbox::{How, Outcome};
 use super::pipeline::Pipeline;
 use super::stall::Stall;
@@ -92,6 +93,8 @@ struct State<M: Machine> {
     stall: Stall,
     backlog: Backlog,
     last_token: u64,
+    /// Whether `machine` holds the state of the log.
+    is_replayed: bool,
     /// The newest image so far, while the log is being read.
     image_while_loading: Option<Arc<MetadataImage>>,
     /// Topics that went while the log was being read.
@@ -115,6 +118,7 @@ impl<M: Machine> Coordinator<M> {
             stall: Stall::default(),
             backlog: Backlog::new(config.budget.of(StateKind::CoordinatorWrites).clone()),
             last_token: 0,
+            is_replayed: false,
             image_while_loading: None,
             deleted_while_loading: Vec::new(),
         };
@@ -219,8 +223,8 @@ impl<M: Machine> Coordinator<M> {
     pub fn take_image(&self, image: &Arc<MetadataImage>, delta: &MetadataDelta) {
         let mut state = self.state.borrow_mut();
         match self.phase.get() {
-            Phase::Loading => state.image_while_loading = Some(image.clone()),
-            Phase::Active => state.machine.on_metadata(image, delta),
+            Phase::Loading if !state.is_replayed => state.image_while_loading = Some(image.clone()),
+            Phase::Loading | Phase::Active => state.machine.on_metadata(image, delta),
             Phase::Resigned => {}
         }
     }
@@ -266,6 +270,7 @@ impl<M: Machine> Coordinator<M> {
             pause = (pause * 2).min(RELOAD_PAUSE_MAX);
         }
         self.serve().await;
+        self.unload().await;
     }
 
     /// So long, or until it resigns.
@@ -284,76 +289,6 @@ impl<M: Machine> Coordinator<M> {
             });
             if !woken.await {
                 return;
-            }
-        }
-    }
-
-    async fn load(&self) -> bool {
-        let began = clock::now();
-        let mut machine = M::new(&self.config.machine);
-        machine.set_budget(&self.config.budget);
-        let mut records = 0u64;
-        let take = |entry: Entry<'_>| {
-            records += 1;
-            machine.replay(entry, began)
-        };
-        let end = load::load(&*self.log, take, || self.phase.get() == Phase::Loading).await;
-        if self.phase.get() != Phase::Loading {
-            return false;
-        }
-        match end {
-            Ok(end) => {
-                let took = clock::mono().since(began.mono);
-                if records > 0 {
-                    tracing::info!(
-                        partition = self.config.name,
-                        loaded = machine.len(),
-                        records,
-                        end = end.0,
-                        ?took,
-                        "{} loaded",
-                        M::WHAT
-                    );
-                }
-                let mut state = self.state.borrow_mut();
-                machine.configure(&state.numbers);
-                if let Some(image) = state.image_while_loading.take() {
-                    machine.on_metadata(&image, &MetadataDelta::default());
-                }
-                state.machine = machine;
-                let deleted = std::mem::take(&mut state.deleted_while_loading);
-                drop(state);
-                self.phase.set(Phase::Active);
-                let epoch = self.epoch.get();
-                self.step(clock::now(), |machine, step| {
-                    machine.loaded(epoch, step);
-                    machine.topics_deleted(&deleted, step);
-                    if let Some(crash) = self.log.own_end_after_crash() {
-                        machine.bound_by_log_ends(crash, &|partition| self.log.end_after_crash(partition), step);
-                    }
-                });
-                true
-            }
-            Err(error) => {
-                self.complain_of_load(&error);
-                if let LoadError::Unreadable(_) = error {
-                    self.phase.set(Phase::Resigned);
-                }
-                false
-            }
-        }
-    }
-
-    /// This coordinator refuses, for now or for good; nothing of its log is changed, and the others serve.
-    fn complain_of_load(&self, error: &LoadError) {
-        let partition = &*self.config.name;
-        match error {
-            // The leadership has just moved, and this coordinator is about to resign.
-            LoadError::Read(ErrorCode::NotLeaderOrFollower) => {}
-            LoadError::Read(error) => tracing::error!(partition, %error, "cannot load {}; retrying", M::WHAT),
-            LoadError::Unreadable(Unreadable { offset, why }) => {
-                let (offset, file) = (offset.0, self.log.file_of(*offset));
-                tracing::error!(partition, offset, file, "{} cannot be loaded and are not served: {why}", M::WHAT);
             }
         }
     }

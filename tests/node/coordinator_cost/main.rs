@@ -48,6 +48,7 @@ scenarios! {
     groups::streams_members at 50,
     offsets::offsets_of_one_group at 1_000,
     offsets::offsets_of_many_groups at 500,
+    offsets::offsets_after_a_crash at 600,
     share_state::share_partitions at 200,
     transactions::transactional_ids at 500,
 }

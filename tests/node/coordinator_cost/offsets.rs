@@ -2,8 +2,9 @@
 
 use super::driver::Growth::{Constant, InSteps, Linear};
 use super::driver::{Cost, Driver, topic};
-use corelog_base::{ProducerEpoch, ProducerId};
+use corelog_base::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 use corelog_coordinator::group::{Caller, GroupConfig, Groups, Request, TxnEnd};
+use corelog_coordinator::machine::{Crash, Machine};
 use corelog_log::Verification;
 use corelog_protocol::messages::extended::TxnOffsetCommitRequest;
 use corelog_protocol::messages::extended::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
@@ -59,5 +60,23 @@ pub fn offsets_of_many_groups(n: i32) -> Vec<Cost> {
     d.requests("DeleteGroups", Linear, [Request::Delete((0..n).map(|group| group.to_string().into()).collect())]);
     d.measure("expiry", InSteps, |d| d.pass(700_000));
     assert!(d.machine.is_empty());
+    d.costs
+}
+
+pub fn offsets_after_a_crash(n: i32) -> Vec<Cost> {
+    let mut d = Driver::<Groups>::new(&GroupConfig::default());
+    d.ask(commit(0, 0..n));
+    (1..=n).for_each(|group| d.ask(commit(group, 0..1)));
+    // The commits are of offset 0, so all are beyond this end.
+    let end_of = |name: &TopicPartition| Some((topic(name.topic[1..].parse().unwrap()).1, Offset(-1)));
+    let crash = Crash { own_end: d.log_end, end_of: &end_of };
+    d.measure("end of loading", InSteps, |d| {
+        let mut is_done = false;
+        while !is_done {
+            d.step(|machine, step| is_done = Machine::prepare(machine, Some(crash), step));
+        }
+        d.end_appends(Ok(()));
+    });
+    assert_eq!(d.log_end.0, 2 * crash.own_end.0, "each offset is reset once");
     d.costs
 }

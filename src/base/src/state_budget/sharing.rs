@@ -29,11 +29,13 @@ pub(super) struct SharedPool {
     pub(super) bytes: usize,
     pub(super) accounts: Arc<Accounts>,
     used: [Counter; StateKind::ALL.len()],
+    /// What a kind held after a load that left it above its limit. Falls with its use.
+    loaded: [AtomicUsize; StateKind::ALL.len()],
 }
 
 impl SharedPool {
     pub(super) fn new(bytes: usize) -> Self {
-        Self { bytes, accounts: Arc::default(), used: Default::default() }
+        Self { bytes, accounts: Arc::default(), used: Default::default(), loaded: Default::default() }
     }
 
     pub(super) fn counter(&self, kind: StateKind) -> &AtomicUsize {
@@ -65,6 +67,20 @@ impl SharedPool {
         let others = StateKind::ALL.into_iter().filter(|other| *other != kind);
         let taken = others.map(|other| self.used(other).max(self.reserved(other))).sum();
         self.bytes.saturating_sub(taken).clamp(self.reserved(kind), most)
+    }
+
+    pub(super) fn note_loaded(&self, kind: StateKind) {
+        let used = self.used(kind);
+        // Capped, because each load renews the overdraft.
+        let loaded = if used > self.limit(kind) { used.min(self.bytes.saturating_mul(2)) } else { 0 };
+        self.loaded[kind as usize].store(loaded, Ordering::Relaxed);
+    }
+
+    /// The most that updates can make `kind` hold.
+    pub(super) fn update_limit(&self, kind: StateKind) -> usize {
+        let used = self.used(kind);
+        let loaded = self.loaded[kind as usize].fetch_min(used, Ordering::Relaxed).min(used);
+        self.limit(kind).max(loaded).saturating_add(self.bytes / 16)
     }
 
     pub(super) fn largest_kind(&self) -> Option<StateKind> {
@@ -118,6 +134,17 @@ mod tests {
             let admits = |name, claim| budget.admit_for(account(budget, name).as_ref(), claim, 50_000).is_ok();
             assert!(!admits("a", Claim::New) && admits("a", Claim::Update(1)) && admits("c", Claim::New));
         }
+    }
+
+    #[test]
+    fn state_loaded_beyond_the_limit_leaves_a_bounded_overdraft_for_updates() {
+        let all = StateBudget::new(1_600_000);
+        let budget = all.of(Offsets);
+        let _loaded = budget.charge(2_400_000);
+        all.note_loaded();
+        assert!(budget.check(Claim::New, 1).is_err() && budget.check(Claim::Update(1), 100_000).is_ok());
+        let _updated = budget.charge(100_000);
+        assert_eq!(budget.check(Claim::Update(1), 1), Err(Exceeded::Node));
     }
 
     #[test]

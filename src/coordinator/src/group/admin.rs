@@ -211,21 +211,6 @@ impl Groups {
         footprint::shrink(&mut self.groups);
     }
 
-    /// After loading: a topic may have been deleted while no coordinator was there to remove its offsets.
-    pub(super) fn remove_offsets_of_unknown_topics(&mut self, step: &mut Step) {
-        if self.image.metadata_version() == 0 {
-            return;
-        }
-        let keys = self.offsets.keys_of_topics(self.offsets.topics(), |name, id| match id.is_zero() {
-            true => self.config.is_member && self.image.topic_by_name(name).is_none(),
-            false => self.image.topic_by_id(&id).is_none(),
-        });
-        if !keys.is_empty() {
-            tracing::info!(offsets = keys.len(), "removing the committed offsets of deleted topics");
-        }
-        self.remove_offsets(keys, step);
-    }
-
     /// Writes tombstones for offsets, in appends of a bounded size.
     pub(super) fn remove_offsets(&mut self, keys: Vec<Key>, step: &mut Step) {
         for chunk in appends_of(&keys, tombstone_bytes) {

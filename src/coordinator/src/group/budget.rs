@@ -50,9 +50,11 @@ impl From<Exceeded> for Refusal {
     }
 }
 
-/// A request that adds a member. Any other request of a member is an update.
+/// A request that joins a group. Any other request of a member is an update.
 pub(super) struct Joining {
     pub group: Str,
+    /// The group has this member or instance already, so this is an update too.
+    is_rejoin: bool,
     pub account: Option<Arc<Account>>,
 }
 
@@ -66,7 +68,27 @@ impl Groups {
             Request::StreamsHeartbeat(caller, it) if it.member_epoch == 0 => (caller, &it.group_id),
             _ => return None,
         };
-        Some(Joining { group: group.clone(), account: self.account(group, caller.user.as_ref()) })
+        let account = self.account(group, caller.user.as_ref());
+        Some(Joining { group: group.clone(), is_rejoin: self.is_rejoin(group, request), account })
+    }
+
+    fn is_rejoin(&self, id: &str, request: &Request) -> bool {
+        let (member, instance): (&str, Option<&str>) = match request {
+            Request::Join(_, it) => (&*it.member_id, it.group_instance_id.as_deref()),
+            Request::ConsumerHeartbeat(_, it) => (&*it.member_id, it.instance_id.as_deref()),
+            Request::StreamsHeartbeat(_, it) => (&*it.member_id, it.instance_id.as_deref()),
+            Request::ShareHeartbeat(_, it) => (&*it.member_id, None),
+            _ => return false,
+        };
+        if let Some(group) = self.groups.get(id) {
+            instance.is_some_and(|it| group.static_member(it).is_some())
+        } else if let Some(group) = self.consumers.get(id) {
+            group.member(member).is_some() || instance.is_some_and(|it| group.static_member(it).is_some())
+        } else if let Some(group) = self.streams.get(id) {
+            group.has_place_for(member, instance)
+        } else {
+            self.shares.get(id).is_some_and(|group| group.tail.members.contains_key(member))
+        }
     }
 
     /// The account that group `id` is charged to, or else that of `user`.
@@ -135,6 +157,7 @@ impl Groups {
         }
         check_records(id, records)?;
         let (claim, account) = match &self.joining {
+            Some(joining) if joining.is_rejoin => (Claim::Update(held), joining.account.as_ref()),
             Some(joining) => (addition(held), joining.account.as_ref()),
             None if held == 0 => (Claim::New, None),
             None => (Claim::Update(held), self.charge(id).and_then(Charge::account)),

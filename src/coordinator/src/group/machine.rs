@@ -3,10 +3,10 @@
 use super::effects::{AppendId, Effects, Step, Token};
 use super::request::{Answer, Request};
 use super::{GroupConfig, Groups, RegexScan};
-use crate::machine::{Entry, Machine, Unreadable};
+use crate::machine::{Crash, Entry, Machine, Unreadable};
 use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::{StateBudget, StateKind};
-use corelog_base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, TopicPartition, Uuid};
+use corelog_base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Uuid};
 use corelog_metadata::{MetadataDelta, MetadataImage};
 use std::sync::Arc;
 
@@ -43,6 +43,10 @@ impl Machine for Groups {
                 Ok(())
             }
         }
+    }
+
+    fn prepare(&mut self, crash: Option<Crash>, step: &mut Step) -> bool {
+        self.prepare_next(crash, step)
     }
 
     fn loaded(&mut self, _: LeaderEpoch, step: &mut Step) {
@@ -92,13 +96,12 @@ impl Machine for Groups {
         self.topics_deleted(topics, step);
     }
 
-    fn bound_by_log_ends(
-        &mut self,
-        crash: Offset,
-        end_of: &dyn Fn(&TopicPartition) -> Option<(Uuid, Offset)>,
-        step: &mut Step,
-    ) {
-        self.bound_by_log_ends(crash, end_of, step);
+    fn unload(self) -> impl Iterator<Item = usize> {
+        (self.offsets.unload())
+            .chain(self.groups.into_values().map(|group| 1 + group.members().len()))
+            .chain(self.consumers.into_values().map(|group| 1 + group.members().len()))
+            .chain(self.streams.into_values().map(|group| 1 + group.len()))
+            .chain(self.shares.into_values().map(|group| 1 + group.tail.members.len()))
     }
 
     fn refuse(request: &Request, error: ErrorCode) -> Answer {

@@ -16,6 +16,7 @@ mod fencing;
 mod in_flight;
 mod machine;
 mod offsets;
+mod prepare;
 mod records;
 mod refresh;
 mod replay;
@@ -76,6 +77,8 @@ pub struct Groups {
     /// The look for expired offsets, while it is under way.
     sweep: Option<offsets::expiry::Sweep>,
     deleted_topics: BTreeMap<Arc<str>, offsets::deleted_topics::DeletedTopic>,
+    /// Set between the replay and the first request.
+    preparing: Option<prepare::Preparing>,
     image: Arc<MetadataImage>,
     hashes: TopicHashes,
     /// The offset of the last image that brought topics.
@@ -109,6 +112,7 @@ impl Groups {
             busy: HashMap::new(),
             scans: RegexScans::default(),
             sweep: None,
+            preparing: None,
             deleted_topics: BTreeMap::new(),
             image: Arc::default(),
             hashes: TopicHashes::default(),

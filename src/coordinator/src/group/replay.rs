@@ -4,7 +4,6 @@ use super::consumer::{ConsumerGroup, Entry};
 use super::effects::Effects;
 use super::records::{self, Replayed};
 use super::streams::StreamsGroup;
-use super::timers::Timer;
 use super::{Groups, Step};
 use crate::group::classic::group::ClassicGroup;
 use crate::group::classic::member::{Member, Protocol};
@@ -150,31 +149,14 @@ impl Groups {
         self.groups.insert(id, group);
     }
 
-    /// The log has been read to its end: the members' sessions begin.
+    /// The log has been read to its end. Does what `prepare_next` has left.
     pub fn loaded(&mut self, step: &mut Step) {
-        let ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
-        for id in &ids {
-            let Some(group) = self.groups.get(id) else { continue };
-            for member in group.members() {
-                let until = step.now.mono.plus_ms(i64::from(member.session_timeout_ms));
-                self.timers.schedule(Timer::Session(id.clone(), member.id.clone()), until);
-            }
-            if group.members().len() > self.config.members_per_group_max {
-                tracing::info!(group = %id, "rebalancing a loaded group that exceeds group.max.size");
-                self.prepare_rebalance(id, step);
-            }
+        while !self.prepare_next(None, step) {}
+        if let Some(prepared) = self.preparing.take() {
+            prepared.report();
         }
-        let ids: Vec<Arc<str>> = self.consumers.keys().cloned().collect();
-        ids.iter().for_each(|id| self.schedule_members(id, step.now));
-        self.share_loaded(step);
-        let ids: Vec<Arc<str>> = self.streams.keys().cloned().collect();
-        ids.iter().for_each(|id| self.schedule_streams(id, step.now));
-        self.ids().iter().for_each(|id| self.settle(id));
+        self.forget_unknown_share_topics(step);
         self.schedule_expiry(step.now);
-        self.remove_offsets_of_unknown_topics(step);
-        if self.config.is_member {
-            self.add_topic_ids(step);
-        }
         if self.passed_over > 0 {
             tracing::warn!(records = self.passed_over, "skipped records of unsupported types in __consumer_offsets");
         }

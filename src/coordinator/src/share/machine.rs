@@ -9,7 +9,9 @@ use crate::machine::{AppendId, Entry, Machine, Token, Unreadable, append_error};
 use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::{Budget, Claim, StateBudget, StateKind};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Uuid, footprint};
+use corelog_metadata::{MetadataDelta, MetadataImage};
 use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
 
 /// Why nothing is read.
 pub const READ_UNINITIALIZED: &str = "Read operation on uninitialized share partition not allowed.";
@@ -37,6 +39,7 @@ impl Machine for ShareStates {
             pruned: Offset(0),
             last_snapshot: None,
             budget: Budget::default(),
+            image: None,
         }
     }
 
@@ -61,7 +64,15 @@ impl Machine for ShareStates {
         Ok(())
     }
 
+    fn on_metadata(&mut self, image: &Arc<MetadataImage>, _: &MetadataDelta) {
+        self.image = Some(image.clone());
+    }
+
     fn loaded(&mut self, _: LeaderEpoch, step: &mut Step) {
+        if let Some(image) = self.image.take() {
+            self.deleted.extend(self.entries.keys().filter(|key| image.topic_by_id(&key.topic_id).is_none()).cloned());
+            self.delete_next(step);
+        }
         if !self.entries.is_empty() {
             self.plan_upkeep(step.now.mono);
         }

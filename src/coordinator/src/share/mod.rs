@@ -22,8 +22,10 @@ pub use upkeep::Work;
 use super::machine::{Append, AppendId, Subject, Token};
 use corelog_base::state_budget::Budget;
 use corelog_base::{Instant, Offset};
+use corelog_metadata::MetadataImage;
 use state::{Change, Entry};
 use std::collections::{BinaryHeap, HashMap, VecDeque};
+use std::sync::Arc;
 
 type Step<'a> = super::machine::Step<'a, ShareStates>;
 type Effects = super::machine::Effects<ShareStates>;
@@ -62,6 +64,8 @@ pub struct ShareStates {
     /// Where the newest snapshots or tombstones stand.
     last_snapshot: Option<Offset>,
     budget: Budget,
+    /// Tells at the end of loading which topics were deleted while no coordinator ran.
+    image: Option<Arc<MetadataImage>>,
 }
 
 impl ShareStates {

@@ -324,3 +324,13 @@ fn cold_states_are_copied_in_steps() {
         h.settle(Ok(()));
     }
 }
+
+#[test]
+fn states_of_a_topic_that_was_deleted_during_a_failover_go_after_loading() {
+    let mut h = Harness::new();
+    h.done(Request::Initialize(key(0), 1, 0));
+    h.machine.on_metadata(&Default::default(), &Default::default());
+    h.step(|machine, step| machine.loaded(LeaderEpoch(1), step));
+    h.settle(Ok(()));
+    assert_eq!((h.machine.len(), h.reloaded().len()), (0, 0));
+}

@@ -41,6 +41,10 @@ impl Machine for Transactions {
         self.begin(epoch, step);
     }
 
+    fn unload(self) -> impl Iterator<Item = usize> {
+        self.by_id.into_values().map(|_| 1)
+    }
+
     fn check_invariants(&self) {
         for (id, transaction) in self.by_id.iter().take(ENTRIES_CHECKED_MAX) {
             let metadata = &transaction.metadata;

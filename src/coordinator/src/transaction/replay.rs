@@ -32,7 +32,9 @@ impl Transactions {
     /// The log has been read to its end: what is decided is completed, what is open has its time.
     pub(super) fn begin(&mut self, epoch: LeaderEpoch, step: &mut Step) {
         self.epoch = epoch;
-        let mut ids: Vec<Arc<str>> = self.by_id.keys().cloned().collect();
+        let open =
+            self.by_id.iter().filter(|(_, it)| it.metadata.state.decision().is_some() || it.times_out().is_some());
+        let mut ids: Vec<Arc<str>> = open.map(|(id, _)| id.clone()).collect();
         // A fixed order, so that a simulation replays.
         ids.sort_unstable();
         for id in &ids {

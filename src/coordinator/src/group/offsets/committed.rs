@@ -205,6 +205,7 @@ impl Offsets {
     }
 
     /// The topics with committed offsets.
+    #[cfg(test)]
     pub fn topics(&self) -> impl Iterator<Item = &str> {
         self.by_topic.keys().map(|topic| &**topic)
     }
@@ -317,33 +318,31 @@ impl Offsets {
         self.pending.keys_of(group)
     }
 
+    /// The groups with committed offsets, in any order.
+    pub fn group_ids(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.by_group.keys()
+    }
+
+    /// Frees one group or topic for each item, which is the number of its entries.
+    pub fn unload(self) -> impl Iterator<Item = usize> {
+        let groups = self.by_group.into_values().map(|topics| topics.values().map(TopicOffsets::len).sum::<usize>());
+        groups.chain(self.by_topic.into_values().map(|ids| ids.len()))
+    }
+
     /// Every committed offset.
+    #[cfg(test)]
     pub fn committed(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<str>, i32, &OffsetAndMetadata)> {
         let topics = self.by_group.iter().flat_map(|(group, topics)| topics.iter().map(move |(t, p)| (group, t, p)));
         topics.flat_map(|(group, topic, p)| p.iter().map(move |(partition, value)| (group, topic, *partition, value)))
     }
 
-    /// The offsets that `gone` picks by topic name and id, among the committed ones of `topics` and all pending ones.
-    pub fn keys_of_topics<'a>(
-        &self,
-        topics: impl IntoIterator<Item = &'a str>,
-        gone: impl Fn(&str, Uuid) -> bool,
-    ) -> Vec<Key> {
-        let pick = |keys: &mut Vec<Key>, group: &Arc<str>, topic: &Arc<str>, partitions: &TopicOffsets| {
-            let matching = partitions.iter().filter(|(_, value)| gone(topic, value.topic_id));
-            keys.extend(matching.map(|(partition, _)| Key::new(group, topic, *partition)));
-        };
+    /// The offsets in open transactions that `is_wanted` picks by topic name and id.
+    pub fn pending_of_topics(&self, is_wanted: impl Fn(&str, Uuid) -> bool) -> Vec<Key> {
         let mut keys = Vec::new();
         for (group, pending) in self.pending.by_producer().flatten() {
             for (topic, partitions) in pending {
-                pick(&mut keys, group, topic, partitions);
-            }
-        }
-        for (topic, groups) in topics.into_iter().filter_map(|topic| self.by_topic.get_key_value(topic)) {
-            for group in groups.keys() {
-                if let Some(partitions) = self.partitions(group, topic) {
-                    pick(&mut keys, group, topic, partitions);
-                }
+                let matching = partitions.iter().filter(|(_, value)| is_wanted(topic, value.topic_id));
+                keys.extend(matching.map(|(partition, _)| Key::new(group, topic, *partition)));
             }
         }
         // By group, so that an append holds up few groups.
@@ -355,7 +354,6 @@ impl Offsets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::cell::Cell;
 
     fn filled(groups: usize, topics: usize, partitions: i32) -> Offsets {
         let value = OffsetAndMetadata {
@@ -412,12 +410,11 @@ mod tests {
     #[test]
     fn deleting_topics_visits_only_their_offsets() {
         for topics in [10, 100] {
-            let (mut offsets, visited) = (filled(5, topics, 2), Cell::new(0));
-            let keys = offsets.keys_of_topics(["t3", "unread"], |topic, _| {
-                visited.set(visited.get() + 1);
-                topic == "t3"
-            });
-            assert_eq!((keys.len(), visited.get()), (10, 10));
+            let (mut offsets, mut keys) = (filled(5, topics, 2), Vec::new());
+            for (group, partitions) in offsets.of_topic("t3", None) {
+                keys.extend(partitions.keys().map(|partition| Key::new(group, &Arc::from("t3"), *partition)));
+            }
+            assert_eq!(keys.len(), 10);
             for key in &keys {
                 offsets.remove(key);
                 offsets.check();

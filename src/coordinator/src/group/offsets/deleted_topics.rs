@@ -1,10 +1,12 @@
 //! Writes the tombstones for the offsets of deleted topics, a few in each step.
 
+use crate::group::in_flight::Then;
 use crate::group::offsets::committed::Key;
 use crate::group::request::Request;
 use crate::group::timers::Timer;
 use crate::group::{Groups, Step};
 use corelog_base::Uuid;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A step takes no further group after so many offsets. All coordinators of a core take their first step together.
@@ -16,6 +18,8 @@ pub(in crate::group) struct DeletedTopic {
     ids: Vec<Uuid>,
     /// Earlier groups are done.
     next_group: Option<Arc<str>>,
+    /// Offsets that a commit for a new topic of this name is about to replace. A tombstone would remove that commit.
+    replaced: BTreeSet<Key>,
 }
 
 impl DeletedTopic {
@@ -32,9 +36,9 @@ impl Groups {
             let topic = self.deleted_topics.entry(name.as_str().into()).or_default();
             topic.ids.push(*id);
             topic.next_group = None;
+            topic.replaced.clear();
         }
-        let pending = self.offsets.keys_of_topics([], |name, id| self.is_being_deleted(name, id));
-        self.remove_offsets(pending, step);
+        self.remove_unfinished_commits(step);
         for (name, id) in topics {
             // If the name is in use again, commits with the new id may be in flight already.
             if !self.offsets.has_topic(name) || self.image.topic_by_name(name).is_some_and(|topic| topic.id != *id) {
@@ -43,6 +47,37 @@ impl Groups {
         }
         self.continue_deletions(step);
         self.share_topics_deleted(&topics.iter().map(|(_, id)| *id).collect(), step);
+    }
+
+    /// Handles commits that are in flight or in an open transaction. They can be for a new topic of the same name,
+    /// because the connection's core may get an image before this one.
+    fn remove_unfinished_commits(&mut self, step: &mut Step) {
+        if self.deleted_topics.is_empty() {
+            return;
+        }
+        let is_new = |name: &str, id: Uuid| self.deleted_topics.get(name).is_some_and(|topic| !topic.covers(id));
+        let mut replaced = BTreeSet::from_iter(self.offsets.pending_of_topics(is_new));
+        let mut stale = self.offsets.pending_of_topics(|name, id| self.is_being_deleted(name, id));
+        for (_, then) in &self.in_flight {
+            let (Then::Commit(commit) | Then::Pending(_, commit)) = then else { continue };
+            // One with a record offset is a loaded offset that is written again.
+            for (name, partition, value) in commit.entries.iter().filter(|it| it.2.record_offset.0 < 0) {
+                let Some(topic) = self.deleted_topics.get(name) else { continue };
+                let key = Key::new(&commit.group, name, *partition);
+                if topic.ids.contains(&value.topic_id) {
+                    stale.push(key);
+                } else if !value.topic_id.is_zero() {
+                    replaced.insert(key);
+                }
+            }
+        }
+        stale.retain(|key| !replaced.contains(key));
+        self.remove_offsets(stale, step);
+        for key in replaced {
+            if let Some(topic) = self.deleted_topics.get_mut(&key.topic) {
+                topic.replaced.insert(key);
+            }
+        }
     }
 
     pub(super) fn is_being_deleted(&self, topic: &str, id: Uuid) -> bool {
@@ -91,7 +126,8 @@ impl Groups {
             }
             left = left.saturating_sub(partitions.len());
             let gone = partitions.iter().filter(|(_, offset)| topic.covers(offset.topic_id));
-            keys.extend(gone.map(|(partition, _)| Key::new(group, &name, *partition)));
+            let gone = gone.map(|(partition, _)| Key::new(group, &name, *partition));
+            keys.extend(gone.filter(|key| !topic.replaced.contains(key)));
         }
         left
     }

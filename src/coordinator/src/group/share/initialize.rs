@@ -122,8 +122,18 @@ impl Groups {
             progress.deleting.retain(|topic, _| !gone.contains(topic));
             changed.push((group.clone(), progress));
         }
+        // A fixed order, so that a simulation replays.
+        changed.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         for (group, progress) in changed {
             self.share_write(&group, vec![Entry::Progress(Some(progress))], None, step);
         }
+    }
+
+    /// After loading: a topic may have been deleted while no coordinator ran.
+    pub(in crate::group) fn forget_unknown_share_topics(&mut self, step: &mut Step) {
+        let all = self.shares.values().map(|share| &share.tail.progress);
+        let topics = all.flat_map(|it| it.initializing.keys().chain(it.initialized.keys()).chain(it.deleting.keys()));
+        let gone: BTreeSet<Uuid> = topics.copied().filter(|id| self.is_unknown_topic("", *id)).collect();
+        self.share_topics_deleted(&gone, step);
     }
 }

@@ -68,14 +68,13 @@ impl Groups {
     }
 
     /// Sessions of all members begin: the log has been read.
-    pub(in crate::group) fn share_loaded(&mut self, step: &Step) {
-        for (group, share) in &mut self.shares {
-            share.look_again = true;
-            let settings = self.config.share_settings(&self.image, group);
-            let at = step.now.mono.plus_ms(i64::from(settings.session_timeout_ms));
-            for id in share.tail.members.keys() {
-                self.timers.schedule(Timer::Session(group.clone(), id.clone()), at);
-            }
+    pub(in crate::group) fn share_loaded(&mut self, group: &Arc<str>, step: &Step) {
+        let Some(share) = self.shares.get_mut(group) else { return };
+        share.look_again = true;
+        let settings = self.config.share_settings(&self.image, group);
+        let at = step.now.mono.plus_ms(i64::from(settings.session_timeout_ms));
+        for id in share.tail.members.keys() {
+            self.timers.schedule(Timer::Session(group.clone(), id.clone()), at);
         }
     }
 }

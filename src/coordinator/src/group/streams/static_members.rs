@@ -1,5 +1,6 @@
 //! Static members of streams groups: one with a `group.instance.id` keeps its tasks across a restart.
 
+use super::StreamsGroup;
 use super::entry::{Entry, Metadata};
 use crate::group::consumer::{Refusal, STATIC_LEAVE_EPOCH};
 use crate::group::timers::Timer;
@@ -16,6 +17,14 @@ pub(super) fn needs_rebalance(old: &Metadata, new: &Metadata) -> bool {
     }
     (old.topology_epoch, &old.rack_id, &old.tags, &old.process_id)
         != (new.topology_epoch, &new.rack_id, &new.tags, &new.process_id)
+}
+
+impl StreamsGroup {
+    /// Whether it has this member or this instance.
+    pub(in crate::group) fn has_place_for(&self, member_id: &str, instance: Option<&str>) -> bool {
+        self.members.contains_key(member_id)
+            || (instance.is_some() && self.members.values().any(|member| member.instance_id.as_deref() == instance))
+    }
 }
 
 impl Groups {

@@ -335,3 +335,19 @@ fn a_group_that_expires_in_steps_survives_a_commit_between_them() {
     w.pass(interval_ms);
     assert!(w.groups.is_empty());
 }
+
+#[test]
+fn a_commit_in_flight_survives_a_deletion_only_if_it_is_for_the_new_topic() {
+    for (topic_id, partition, left) in [(corelog_base::Uuid([9; 16]), 0, 1), (TOPIC_ID, 1, 0)] {
+        let mut w = world();
+        w.commit("", -1, 5);
+        w.commits_at_once = false;
+        let mut request = World::commit_request("", -1, 6);
+        request.topics[0].topic_id = topic_id;
+        request.topics[0].partitions[0].partition_index = partition;
+        w.commit_v(9, request);
+        w.step(|groups, step| groups.topics_deleted(&[("t".into(), TOPIC_ID)], step));
+        w.commit_all();
+        assert_eq!(w.groups.offsets.len(), left);
+    }
+}

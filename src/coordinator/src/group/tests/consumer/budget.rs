@@ -77,3 +77,13 @@ fn the_topics_of_a_pattern_wait_for_memory() {
     w.pass(1);
     assert!(w.groups.consumers["g"].is_subscribed("t"));
 }
+
+#[test]
+fn a_known_member_rejoins_with_more_topics_when_new_ones_are_refused() {
+    let mut w = consumer_world();
+    let budget = w.limit(1 << 20, StateKind::Groups);
+    w.member("a", &["t"]);
+    let _full = budget.charge(budget.limit() - budget.used());
+    assert_eq!(w.beat(joining("b", &["t"])).error, ErrorCode::CoordinatorNotAvailable.code());
+    assert_eq!(w.beat(joining_many("a", 0..30)).error, 0);
+}
