@@ -42,6 +42,8 @@ impl ServerTls {
         let Suites { provider, versions, mut warnings } = suites;
         let rules = PrincipalRules::parse(settings.text(MAPPING_RULES).unwrap_or_default());
         let rules = rules.map_err(|e| settings.invalid(MAPPING_RULES, e))?;
+        // AWS-LC seeds itself from CPU jitter on first use, which would hold the core of the first handshake.
+        provider.secure_random.fill(&mut [0]).map_err(|_| "TLS has no source of random numbers".to_owned())?;
         let keys = Keys::load(settings, &provider)?;
         if keys.0.is_empty() {
             return Err(format!("TLS needs a certificate: set {KEY_STORE}, or {INLINE_KEY} and its chain"));
