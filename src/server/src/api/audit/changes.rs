@@ -2,26 +2,32 @@
 
 use crate::api::RequestContext;
 use corelog_base::ErrorCode;
-use corelog_security::audit::{Actor, Entry, Event};
+use corelog_metadata::MetadataImage;
+use corelog_security::audit::{Actor, AuditLog, Entry, Event};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::hash::Hash;
+use std::sync::Arc;
 
 /// Failures with a line of their own; the rest is counted. Otherwise one request could fill the files.
 const FAILURES_MAX: u64 = 100;
 
-/// Where a request's changes are told.
-pub struct Changes<'a> {
-    /// The request.
-    pub ctx: &'a RequestContext,
+/// Where a request's changes are told. It holds nothing of a core, so that a large request can be described off it.
+pub struct Changes {
+    pub api_version: i16,
+    pub image: Arc<MetadataImage>,
+    /// The group whose offsets the request has reset.
+    pub reset_group: Option<String>,
+    log: Option<Arc<AuditLog>>,
     actor: Actor,
     failures: u64,
 }
 
-impl<'a> Changes<'a> {
-    /// Takes the principal as it is now.
-    pub fn new(ctx: &'a RequestContext) -> Self {
-        Self { ctx, actor: ctx.actor(), failures: 0 }
+impl Changes {
+    /// Takes the metadata as it is now.
+    pub fn new(ctx: &RequestContext, actor: Actor) -> Self {
+        let (image, log) = (ctx.shard.image(), ctx.shard.shared.audit.clone());
+        Self { api_version: ctx.api_version, image, reset_group: None, log, actor, failures: 0 }
     }
 
     /// One resource, with the error code that the client got for it.
@@ -52,7 +58,7 @@ impl<'a> Changes<'a> {
     }
 
     /// Tells how many failures have no line.
-    pub fn finish(self) {
+    pub fn finish(&self) {
         if self.failures > FAILURES_MAX {
             let details = json!({ "unnamed": self.failures - FAILURES_MAX });
             self.record(Entry { event: Event::ChangeFailed, resource: None, result: "FAILED", details });
@@ -60,7 +66,7 @@ impl<'a> Changes<'a> {
     }
 
     fn record(&self, entry: Entry<'_>) {
-        if let Some(log) = &self.ctx.shard.shared.audit {
+        if let Some(log) = &self.log {
             log.record(&self.actor, entry);
         }
     }

@@ -19,7 +19,7 @@ pub fn public_value<'a>(key: &str, value: Option<&'a str>) -> Option<&'a str> {
 
 /// `changes` are operation, key and value.
 fn add<'a>(
-    out: &mut Changes<'_>,
+    out: &mut Changes,
     (resource_type, name): (i8, &str),
     error_code: i16,
     changes: impl Iterator<Item = (&'a str, &'a str, Option<&'a str>)>,
@@ -41,7 +41,7 @@ fn add<'a>(
     out.add(resource_type, name, error_code, json!({ "configs": configs.collect::<Value>() }));
 }
 
-pub fn replace(out: &mut Changes<'_>, request: &AlterConfigsRequest, response: &AlterConfigsResponse) {
+pub fn replace(out: &mut Changes, request: &AlterConfigsRequest, response: &AlterConfigsResponse) {
     let codes =
         Codes::new(0, response.responses.iter().map(|it| ((it.resource_type, &*it.resource_name), it.error_code)));
     for it in request.resources.iter().filter(|_| !request.validate_only) {
@@ -50,11 +50,7 @@ pub fn replace(out: &mut Changes<'_>, request: &AlterConfigsRequest, response: &
     }
 }
 
-pub fn alter(
-    out: &mut Changes<'_>,
-    request: &IncrementalAlterConfigsRequest,
-    response: &IncrementalAlterConfigsResponse,
-) {
+pub fn alter(out: &mut Changes, request: &IncrementalAlterConfigsRequest, response: &IncrementalAlterConfigsResponse) {
     let codes =
         Codes::new(0, response.responses.iter().map(|it| ((it.resource_type, &*it.resource_name), it.error_code)));
     let operation = |code: i8| ["SET", "DELETE", "APPEND", "SUBTRACT"].get(code as usize).copied().unwrap_or("UNKNOWN");
@@ -72,12 +68,12 @@ fn entity<'a>(components: impl Iterator<Item = (&'a str, Option<&'a str>)>) -> S
     named.collect::<Vec<_>>().join(",")
 }
 
-pub fn alter_quotas(out: &mut Changes<'_>, request: &AlterClientQuotasRequest, response: &AlterClientQuotasResponse) {
+pub fn alter_quotas(out: &mut Changes, request: &AlterClientQuotasRequest, response: &AlterClientQuotasResponse) {
     let results = response.entries.iter().map(|entry| {
         (entity(entry.entity.iter().map(|it| (&*it.entity_type, it.entity_name.as_deref()))), entry.error_code)
     });
     let codes = Codes::new(0, results);
-    let image = out.ctx.shard.image();
+    let image = out.image.clone();
     for entry in request.entries.iter().filter(|_| !request.validate_only) {
         let components = entry.entity.iter().map(|it| (&*it.entity_type, it.entity_name.as_deref()));
         let name = entity(components.clone());
@@ -95,32 +91,28 @@ pub fn alter_quotas(out: &mut Changes<'_>, request: &AlterClientQuotasRequest, r
 }
 
 /// All features of a request change, or none.
-pub fn update_features(out: &mut Changes<'_>, request: &UpdateFeaturesRequest, response: &UpdateFeaturesResponse) {
+pub fn update_features(out: &mut Changes, request: &UpdateFeaturesRequest, response: &UpdateFeaturesResponse) {
     for update in request.feature_updates.iter().filter(|_| !request.validate_only) {
         out.add("FEATURE", &update.feature, response.error_code, json!({ "level": update.max_version_level }));
     }
 }
 
-pub fn unregister_broker(
-    out: &mut Changes<'_>,
-    request: &UnregisterBrokerRequest,
-    response: &UnregisterBrokerResponse,
-) {
+pub fn unregister_broker(out: &mut Changes, request: &UnregisterBrokerRequest, response: &UnregisterBrokerResponse) {
     out.add(BROKER, &request.broker_id.to_string(), response.error_code, json!({}));
 }
 
 pub fn unregister_controller(
-    out: &mut Changes<'_>,
+    out: &mut Changes,
     request: &UnregisterControllerRequest,
     response: &UnregisterControllerResponse,
 ) {
     out.add("CONTROLLER", &request.controller_id.to_string(), response.error_code, json!({}));
 }
 
-pub fn add_voter(out: &mut Changes<'_>, request: &AddRaftVoterRequest, response: &AddRaftVoterResponse) {
+pub fn add_voter(out: &mut Changes, request: &AddRaftVoterRequest, response: &AddRaftVoterResponse) {
     out.add("VOTER", &request.voter_id.to_string(), response.error_code, json!({}));
 }
 
-pub fn remove_voter(out: &mut Changes<'_>, request: &RemoveRaftVoterRequest, response: &RemoveRaftVoterResponse) {
+pub fn remove_voter(out: &mut Changes, request: &RemoveRaftVoterRequest, response: &RemoveRaftVoterResponse) {
     out.add("VOTER", &request.voter_id.to_string(), response.error_code, json!({}));
 }

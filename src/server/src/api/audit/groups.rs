@@ -36,15 +36,22 @@ pub fn is_reset(ctx: &RequestContext, body: &Bytes) -> bool {
     }
 }
 
-pub fn reset_offsets(out: &mut Changes<'_>, request: &OffsetCommitRequest, response: &OffsetCommitResponse) {
+/// After a reset, the connection's next commits for that group are a consumer's.
+pub fn note_reset(ctx: &RequestContext, changes: Changes) {
+    if let Some(group) = changes.reset_group {
+        ctx.connection.recent_commit.0.replace(Some((group, ctx.now.mono)));
+    }
+}
+
+pub fn reset_offsets(out: &mut Changes, request: &OffsetCommitRequest, response: &OffsetCommitResponse) {
     let results = response.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|it| ((&*topic.name, topic.topic_id, it.partition_index), it.error_code))
     });
     // A failed attempt begins no series: the retry that succeeds is the reset.
     if results.clone().next().is_some() && results.clone().all(|(_, error_code)| error_code == 0) {
-        out.ctx.connection.recent_commit.0.replace(Some((request.group_id.to_string(), out.ctx.now.mono)));
+        out.reset_group = Some(request.group_id.to_string());
     }
-    let (codes, image) = (Codes::new(0, results), out.ctx.shard.image());
+    let (codes, image) = (Codes::new(0, results), out.image.clone());
     for topic in &request.topics {
         let name = image.topic_by_id(&topic.topic_id).map_or(&*topic.name, |found| &found.name);
         for it in &topic.partitions {
@@ -59,14 +66,14 @@ pub fn reset_offsets(out: &mut Changes<'_>, request: &OffsetCommitRequest, respo
     }
 }
 
-pub fn delete(out: &mut Changes<'_>, _: &DeleteGroupsRequest, response: &DeleteGroupsResponse) {
+pub fn delete(out: &mut Changes, _: &DeleteGroupsRequest, response: &DeleteGroupsResponse) {
     for group in &response.results {
         out.add(GROUP, &group.group_id, group.error_code, json!({}));
     }
 }
 
 /// A member that leaves gives its member id; an administrator removes static members by their instance id alone.
-pub fn remove_members(out: &mut Changes<'_>, request: &LeaveGroupRequest, response: &LeaveGroupResponse) {
+pub fn remove_members(out: &mut Changes, request: &LeaveGroupRequest, response: &LeaveGroupResponse) {
     let results = response.members.iter().map(|it| (it.group_instance_id.as_deref(), it.error_code));
     let codes = Codes::new(response.error_code, results);
     for member in request.members.iter().filter(|member| member.member_id.is_empty()) {
@@ -75,7 +82,7 @@ pub fn remove_members(out: &mut Changes<'_>, request: &LeaveGroupRequest, respon
     }
 }
 
-pub fn delete_offsets(out: &mut Changes<'_>, request: &OffsetDeleteRequest, response: &OffsetDeleteResponse) {
+pub fn delete_offsets(out: &mut Changes, request: &OffsetDeleteRequest, response: &OffsetDeleteResponse) {
     let codes = partition_codes!(response.error_code, response.topics, name);
     for topic in &request.topics {
         for it in &topic.partitions {
@@ -86,7 +93,7 @@ pub fn delete_offsets(out: &mut Changes<'_>, request: &OffsetDeleteRequest, resp
 }
 
 pub fn alter_share_offsets(
-    out: &mut Changes<'_>,
+    out: &mut Changes,
     request: &AlterShareGroupOffsetsRequest,
     response: &AlterShareGroupOffsetsResponse,
 ) {
@@ -101,7 +108,7 @@ pub fn alter_share_offsets(
 }
 
 pub fn delete_share_offsets(
-    out: &mut Changes<'_>,
+    out: &mut Changes,
     request: &DeleteShareGroupOffsetsRequest,
     response: &DeleteShareGroupOffsetsResponse,
 ) {

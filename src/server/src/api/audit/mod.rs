@@ -18,20 +18,23 @@ use bytes::Bytes;
 use changes::Changes;
 use corelog_base::local::oneshot;
 use corelog_protocol::{ApiKey, DecodeError, decode_all, decode_request};
-use corelog_ring::runtime;
+use corelog_ring::{runtime, stats};
 use corelog_security::audit::Actor;
 use futures_lite::future::poll_once;
 use std::rc::Rc;
 
+/// A request and response of this size together can make a thousand lines.
+const OFF_CORE_BYTES_MIN: usize = 16 << 10;
+
 /// Writes the lines for a request's body and its response's.
-type Describe = fn(&mut Changes<'_>, Bytes, Bytes) -> Result<(), DecodeError>;
+type Describe = fn(&mut Changes, Bytes, Bytes) -> Result<(), DecodeError>;
 
 /// `None` for requests that are not administrative.
 fn describer(ctx: &RequestContext, body: &Bytes) -> Option<Describe> {
     macro_rules! by {
         ($describe:path) => {
             Some(|out, request, response| {
-                let version = out.ctx.api_version;
+                let version = out.api_version;
                 $describe(out, &decode_request(request, version)?, &decode_all(response, version)?);
                 Ok(())
             })
@@ -76,16 +79,18 @@ pub(super) fn handle(api: &Api, ctx: Rc<RequestContext>, body: Bytes) -> ReplyFu
         return (api.handle)(ctx, body);
     };
     let (shard, handler) = (ctx.shard.clone(), (api.handle)(ctx.clone(), body.clone()));
+    let name = api.key.name();
     let mut audited: ReplyFuture = Box::pin(async move {
-        let mut changes = Changes::new(&ctx);
+        // The connection may authenticate again meanwhile.
+        let actor = ctx.actor();
         let reply = handler.await;
-        ctx.pause_after_handler().await;
-        if let Reply::Send(Response::Memory(response)) = &reply
-            && let Err(e) = describe(&mut changes, body, response.clone())
-        {
-            tracing::error!(api = %ctx.api_key, error = %e, "cannot write the request to the audit log");
+        if let Reply::Send(Response::Memory(response)) = &reply {
+            let is_large = body.len() + response.len() >= OFF_CORE_BYTES_MIN;
+            let (key, changes, response) = (ctx.api_key, Changes::new(&ctx, actor), response.clone());
+            let write = move || write_lines(key, describe, changes, body, response);
+            let changes = if is_large { runtime::blocking_for_requests(write).await } else { write() };
+            groups::note_reset(&ctx, changes);
         }
-        changes.finish();
         reply
     });
     Box::pin(async move {
@@ -93,6 +98,7 @@ pub(super) fn handle(api: &Api, ctx: Rc<RequestContext>, body: Bytes) -> ReplyFu
         if let Some(reply) = poll_once(&mut audited).await {
             return reply;
         }
+        let audited: ReplyFuture = Box::pin(stats::named(name, audited));
         let rest = match shard.request_time.bucket() {
             Some(bucket) => super::throttle::timed(shard, bucket, audited),
             None => audited,
@@ -101,6 +107,14 @@ pub(super) fn handle(api: &Api, ctx: Rc<RequestContext>, body: Bytes) -> ReplyFu
         runtime::spawn(async move { send.send(rest.await) }).detach();
         reply.await.unwrap_or(Reply::Close(Close::Stopping))
     })
+}
+
+fn write_lines(key: ApiKey, describe: Describe, mut changes: Changes, request: Bytes, response: Bytes) -> Changes {
+    if let Err(e) = describe(&mut changes, request, response) {
+        tracing::error!(api = %key, error = %e, "cannot write the request to the audit log");
+    }
+    changes.finish();
+    changes
 }
 
 impl RequestContext {
@@ -117,16 +131,13 @@ impl RequestContext {
     /// Writes the lines of a request that another broker has answered for this client.
     pub fn audit_exchange(&self, request: Bytes, response: Bytes) {
         let Some(describe) = self.shard.shared.audit.as_ref().and_then(|_| describer(self, &request)) else { return };
-        let mut changes = Changes::new(self);
-        if let Err(e) = describe(&mut changes, request, response) {
-            tracing::error!(api = %self.api_key, error = %e, "cannot write the request to the audit log");
-        }
-        changes.finish();
+        let changes = write_lines(self.api_key, describe, Changes::new(self, self.actor()), request, response);
+        groups::note_reset(self, changes);
     }
 
     /// Writes one line about a change, or about its failure with `error_code`.
     pub fn audit_change(&self, resource_type: &str, name: &str, error_code: i16, details: serde_json::Value) {
-        Changes::new(self).add(resource_type, name, error_code, details);
+        Changes::new(self, self.actor()).add(resource_type, name, error_code, details);
     }
 
     /// For topics that are created in the background because of this request.

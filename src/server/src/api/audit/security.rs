@@ -27,13 +27,13 @@ fn resource_type(code: i8) -> &'static str {
     ResourceType::from_code(code).map_or("UNKNOWN", ResourceType::name)
 }
 
-pub fn create_acls(out: &mut Changes<'_>, request: &CreateAclsRequest, response: &CreateAclsResponse) {
+pub fn create_acls(out: &mut Changes, request: &CreateAclsRequest, response: &CreateAclsResponse) {
     for (acl, result) in request.creations.iter().zip(&response.results) {
         add_acl!(out, acl, resource_pattern_type, result.error_code);
     }
 }
 
-pub fn delete_acls(out: &mut Changes<'_>, request: &DeleteAclsRequest, response: &DeleteAclsResponse) {
+pub fn delete_acls(out: &mut Changes, request: &DeleteAclsRequest, response: &DeleteAclsResponse) {
     for (filter, result) in request.filters.iter().zip(&response.filter_results) {
         if result.error_code != 0 {
             let name = filter.resource_name_filter.as_deref().unwrap_or_default();
@@ -46,7 +46,7 @@ pub fn delete_acls(out: &mut Changes<'_>, request: &DeleteAclsRequest, response:
 }
 
 pub fn alter_credentials(
-    out: &mut Changes<'_>,
+    out: &mut Changes,
     request: &AlterUserScramCredentialsRequest,
     response: &AlterUserScramCredentialsResponse,
 ) {
@@ -70,7 +70,7 @@ fn fingerprint(hmac: &[u8]) -> String {
 }
 
 pub fn create_token(
-    out: &mut Changes<'_>,
+    out: &mut Changes,
     request: &CreateDelegationTokenRequest,
     response: &CreateDelegationTokenResponse,
 ) {
@@ -86,17 +86,13 @@ pub fn create_token(
     out.add(TOKEN, &fingerprint(&response.hmac), response.error_code, details);
 }
 
-pub fn renew_token(
-    out: &mut Changes<'_>,
-    request: &RenewDelegationTokenRequest,
-    response: &RenewDelegationTokenResponse,
-) {
+pub fn renew_token(out: &mut Changes, request: &RenewDelegationTokenRequest, response: &RenewDelegationTokenResponse) {
     let details = json!({ "expiry_ms": response.expiry_timestamp_ms });
     out.add(TOKEN, &fingerprint(&request.hmac), response.error_code, details);
 }
 
 pub fn expire_token(
-    out: &mut Changes<'_>,
+    out: &mut Changes,
     request: &ExpireDelegationTokenRequest,
     response: &ExpireDelegationTokenResponse,
 ) {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 const TOPIC: &str = "TOPIC";
 
-pub fn create(out: &mut Changes<'_>, request: &CreateTopicsRequest, response: &CreateTopicsResponse) {
+pub fn create(out: &mut Changes, request: &CreateTopicsRequest, response: &CreateTopicsResponse) {
     let codes = Codes::new(0, response.topics.iter().map(|topic| (&*topic.name, topic.error_code)));
     for topic in request.topics.iter().filter(|_| !request.validate_only) {
         let configs = topic.configs.iter().map(|it| (&*it.name, public_value(&it.name, it.value.as_deref())));
@@ -24,25 +24,21 @@ pub fn create(out: &mut Changes<'_>, request: &CreateTopicsRequest, response: &C
     }
 }
 
-pub fn delete(out: &mut Changes<'_>, _: &DeleteTopicsRequest, response: &DeleteTopicsResponse) {
+pub fn delete(out: &mut Changes, _: &DeleteTopicsRequest, response: &DeleteTopicsResponse) {
     for topic in &response.responses {
         let id = (!topic.topic_id.is_zero()).then(|| topic.topic_id.to_string());
         out.add_with(TOPIC, topic.name.as_deref().unwrap_or_default(), topic.error_code, || json!({ "topic_id": id }));
     }
 }
 
-pub fn create_partitions(
-    out: &mut Changes<'_>,
-    request: &CreatePartitionsRequest,
-    response: &CreatePartitionsResponse,
-) {
+pub fn create_partitions(out: &mut Changes, request: &CreatePartitionsRequest, response: &CreatePartitionsResponse) {
     let codes = Codes::new(0, response.results.iter().map(|topic| (&*topic.name, topic.error_code)));
     for topic in request.topics.iter().filter(|_| !request.validate_only) {
         out.add_with(TOPIC, &topic.name, codes.of(&topic.name), || json!({ "partitions": topic.count }));
     }
 }
 
-pub fn delete_records(out: &mut Changes<'_>, _: &DeleteRecordsRequest, response: &DeleteRecordsResponse) {
+pub fn delete_records(out: &mut Changes, _: &DeleteRecordsRequest, response: &DeleteRecordsResponse) {
     for topic in &response.topics {
         for it in &topic.partitions {
             let details = || json!({ "partition": it.partition_index, "log_start_offset": it.low_watermark });
@@ -51,11 +47,7 @@ pub fn delete_records(out: &mut Changes<'_>, _: &DeleteRecordsRequest, response:
     }
 }
 
-pub fn alter_log_dirs(
-    out: &mut Changes<'_>,
-    request: &AlterReplicaLogDirsRequest,
-    response: &AlterReplicaLogDirsResponse,
-) {
+pub fn alter_log_dirs(out: &mut Changes, request: &AlterReplicaLogDirsRequest, response: &AlterReplicaLogDirsResponse) {
     let codes = partition_codes!(0, response.results, topic_name);
     for dir in &request.dirs {
         for topic in &dir.topics {
@@ -68,7 +60,7 @@ pub fn alter_log_dirs(
 }
 
 pub fn reassign(
-    out: &mut Changes<'_>,
+    out: &mut Changes,
     request: &AlterPartitionReassignmentsRequest,
     response: &AlterPartitionReassignmentsResponse,
 ) {
@@ -81,7 +73,7 @@ pub fn reassign(
     }
 }
 
-pub fn elect_leaders(out: &mut Changes<'_>, request: &ElectLeadersRequest, response: &ElectLeadersResponse) {
+pub fn elect_leaders(out: &mut Changes, request: &ElectLeadersRequest, response: &ElectLeadersResponse) {
     for topic in &response.replica_election_results {
         for it in &topic.partition_result {
             let details = || json!({ "partition": it.partition_id, "unclean": request.election_type == 1 });
@@ -91,7 +83,7 @@ pub fn elect_leaders(out: &mut Changes<'_>, request: &ElectLeadersRequest, respo
 }
 
 /// `kafka-transactions abort`; the broker's own markers do not come as requests.
-pub fn write_markers(out: &mut Changes<'_>, _: &WriteTxnMarkersRequest, response: &WriteTxnMarkersResponse) {
+pub fn write_markers(out: &mut Changes, _: &WriteTxnMarkersRequest, response: &WriteTxnMarkersResponse) {
     for marker in &response.markers {
         for topic in &marker.topics {
             for it in &topic.partitions {

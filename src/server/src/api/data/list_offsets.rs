@@ -36,8 +36,10 @@ pub async fn handle(ctx: &RequestContext, request: ListOffsetsRequest) -> Result
     }
     let image = ctx.shard.image();
     let twice = named_twice(&request);
+    ctx.pause_before_handler().await;
     let topics = request.topics.iter().map(|topic| (&topic.name, &topic.partitions[..]));
     let topics = by_topic(topics, |partition| partition.partition_index);
+    ctx.pause_before_handler().await;
     let mut answers = Vec::new();
     let mut items = Vec::new();
     for (name, partitions) in &topics {

@@ -4,6 +4,7 @@ use crate::api::RequestContext;
 use crate::api::coordinate::by_partition;
 use crate::api::coordinator_reads::{describe, single};
 use crate::api::groups::consumer_group_heartbeat::is_enabled;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use corelog_base::ErrorCode;
 use corelog_coordinator::group::{Answer, Groups, Request};
@@ -33,7 +34,9 @@ pub async fn handle(
     }
     groups.extend(describe::<Groups, _>(ctx, shares, |id, _| Request::ConsumerDescribe(vec![id]), single).await);
     if request.include_authorized_operations {
-        for group in groups.iter_mut().filter(|g| g.error_code == 0) {
+        let mut pace = Pace::default();
+        for (step, group) in groups.iter_mut().filter(|g| g.error_code == 0).enumerate() {
+            pace.yield_if_due_at_step(step).await;
             group.authorized_operations = ctx.authorized_operations(ResourceType::Group, &group.group_id);
         }
     }

@@ -3,6 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::coordinate::{by_partition, caller};
 use crate::api::coordinator_reads::{describe, single};
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use corelog_base::ErrorCode;
 use corelog_coordinator::group::{Answer, Caller, Groups, Request};
@@ -23,7 +24,9 @@ pub async fn handle(ctx: &RequestContext, request: DescribeGroupsRequest) -> Res
     let request_for = |id, api_version| Request::Describe(Caller { api_version, ..Caller::default() }, vec![id]);
     groups.extend(describe::<Groups, _>(ctx, shares, request_for, single).await);
     if ctx.api_version >= OPERATIONS_FROM && request.include_authorized_operations {
-        for group in groups.iter_mut().filter(|g| g.error_code == 0) {
+        let mut pace = Pace::default();
+        for (step, group) in groups.iter_mut().filter(|g| g.error_code == 0).enumerate() {
+            pace.yield_if_due_at_step(step).await;
             group.authorized_operations = ctx.authorized_operations(ResourceType::Group, &group.group_id);
         }
     }

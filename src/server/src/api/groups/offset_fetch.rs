@@ -5,6 +5,7 @@ use crate::api::RequestContext;
 use crate::api::coordinate::partition_of;
 use crate::api::coordinator_reads::Read;
 use crate::api::limits::extra_bytes;
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use corelog_base::{ErrorCode, Uuid};
 use corelog_coordinator::group::{Groups, Request, failed_partition};
@@ -76,7 +77,7 @@ async fn fetch(
         Ok(left_out) => Ok(left_out.complete(ctx, &image, results.next().flatten().ok_or(Close::Stopping)?)),
         Err((group_id, error_code)) => Ok(OffsetFetchResponseGroup { group_id, error_code, ..Default::default() }),
     };
-    checked.into_iter().map(result).collect()
+    Pace::collect(checked.into_iter().map(result)).await.into_iter().collect()
 }
 
 /// The topics of one group that its coordinator is not asked for.

@@ -3,10 +3,12 @@
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use corelog_base::ErrorCode;
+use corelog_metadata::MetadataImage;
 use corelog_protocol::messages::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequest;
 use corelog_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
+use corelog_ring::runtime;
 use std::collections::BTreeMap;
 
 /// Answers one request; all users where none are named.
@@ -15,6 +17,14 @@ pub async fn handle(
     request: DescribeUserScramCredentialsRequest,
 ) -> Result<DescribeUserScramCredentialsResponse, Close> {
     let image = ctx.shard.image();
+    // Reads every credential.
+    Ok(runtime::blocking_for_requests(move || describe_all(&image, &request)).await)
+}
+
+fn describe_all(
+    image: &MetadataImage,
+    request: &DescribeUserScramCredentialsRequest,
+) -> DescribeUserScramCredentialsResponse {
     // How often each was named.
     let mut users: BTreeMap<&str, usize> = BTreeMap::new();
     for user in request.users.iter().flatten() {
@@ -30,11 +40,11 @@ pub async fn handle(
     }
     let results =
         users.into_iter().map(|(user, times)| describe(user, credentials.remove(user).unwrap_or_default(), times > 1));
-    Ok(DescribeUserScramCredentialsResponse {
+    DescribeUserScramCredentialsResponse {
         error_message: Some("".into()),
         results: results.collect(),
         ..Default::default()
-    })
+    }
 }
 
 fn describe(user: &str, infos: Vec<CredentialInfo>, twice: bool) -> DescribeUserScramCredentialsResult {

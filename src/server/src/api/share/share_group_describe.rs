@@ -3,6 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::coordinate::by_partition;
 use crate::api::coordinator_reads::{describe, single};
+use crate::api::pace::Pace;
 use crate::api::reply::Close;
 use crate::api::share::share_member::enabled;
 use corelog_base::ErrorCode;
@@ -32,7 +33,9 @@ pub async fn handle(
     groups.extend(homeless.iter().map(|id| refused(id, ErrorCode::CoordinatorNotAvailable)));
     groups.extend(describe::<Groups, _>(ctx, shares, |id, _| Request::ShareDescribe(vec![id]), single).await);
     if request.include_authorized_operations {
-        for group in groups.iter_mut().filter(|group| group.error_code == 0) {
+        let mut pace = Pace::default();
+        for (step, group) in groups.iter_mut().filter(|group| group.error_code == 0).enumerate() {
+            pace.yield_if_due_at_step(step).await;
             group.authorized_operations = ctx.authorized_operations(ResourceType::Group, &group.group_id);
         }
     }

@@ -24,15 +24,10 @@ type Wanted = Option<HashMap<String, HashSet<i32>>>;
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Result<DescribeLogDirsResponse, Close> {
     let shard = &ctx.shard;
-    let mut wanted: Wanted = request.topics.as_ref().map(|_| HashMap::new());
-    for topic in request.topics.iter().flatten() {
-        let of_topic = wanted.get_or_insert_default().entry(topic.topic.to_string()).or_default();
-        of_topic.extend(&topic.partitions);
-    }
     let held = shard.placement.locations.hold().await;
     let cores = (0..shard.shard_count()).map(ShardIndex);
     let asked = cores.map(|core| shard.call(core, |owner| async move { logs_in_dirs(&owner) }));
-    let logs: Vec<LogInDir> = join_all(asked.collect()).await.into_iter().flatten().flatten().collect();
+    let by_core: Vec<Vec<LogInDir>> = join_all(asked.collect()).await.into_iter().flatten().collect();
     drop(held);
     let dirs = &shard.shared.log_dirs;
     // Where the metadata cannot say it, nobody is told (`isCordonedLogDirsSupported`).
@@ -43,7 +38,10 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
         let described = match online {
             true => space_of(path).await.map(|space| DescribeLogDirsResult {
                 is_cordoned: knows_cordons && is_cordoned(&shard.live(), path),
-                ..described(path, space, &logs, &wanted)
+                log_dir: shown(path),
+                total_bytes: space.0,
+                usable_bytes: space.1,
+                ..DescribeLogDirsResult::default()
             }),
             false => Err(io::Error::other("the log directory is offline")),
         };
@@ -55,7 +53,25 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
             ..DescribeLogDirsResult::default()
         }));
     }
-    Ok(DescribeLogDirsResponse { results, ..DescribeLogDirsResponse::default() })
+    let paths = shard.shared.config.log_dirs.clone();
+    // Visits every log once for each directory.
+    let list_logs = move || {
+        let (wanted, logs) = (wanted(&request), Vec::from_iter(by_core.into_iter().flatten()));
+        for (result, path) in results.iter_mut().zip(&paths).filter(|(result, _)| result.error_code == 0) {
+            result.topics = topics_in(path, &logs, &wanted);
+        }
+        DescribeLogDirsResponse { results, ..DescribeLogDirsResponse::default() }
+    };
+    Ok(runtime::blocking_for_requests(list_logs).await)
+}
+
+fn wanted(request: &DescribeLogDirsRequest) -> Wanted {
+    let mut wanted: Wanted = request.topics.as_ref().map(|_| HashMap::new());
+    for topic in request.topics.iter().flatten() {
+        let of_topic = wanted.get_or_insert_default().entry(topic.topic.to_string()).or_default();
+        of_topic.extend(&topic.partitions);
+    }
+    wanted
 }
 
 /// Bytes in all and usable ones. A directory that has gone away, or is unreadable, is an error.
@@ -69,7 +85,7 @@ fn shown(path: &Path) -> corelog_protocol::Str {
     fs::absolute(path).display().to_string().into()
 }
 
-fn described(path: &Path, space: (i64, i64), logs: &[LogInDir], wanted: &Wanted) -> DescribeLogDirsResult {
+fn topics_in(path: &Path, logs: &[LogInDir], wanted: &Wanted) -> Vec<DescribeLogDirsTopic> {
     let is_wanted = |log: &&LogInDir| match wanted {
         None => true,
         Some(wanted) => wanted.get(&*log.name.topic).is_some_and(|p| p.contains(&log.name.partition)),
@@ -87,12 +103,5 @@ fn described(path: &Path, space: (i64, i64), logs: &[LogInDir], wanted: &Wanted)
         partitions.sort_by_key(|p| p.partition_index);
         DescribeLogDirsTopic { name: name.into(), partitions }
     };
-    DescribeLogDirsResult {
-        error_code: ErrorCode::None.code(),
-        log_dir: shown(path),
-        topics: topics.into_iter().map(topic).collect(),
-        total_bytes: space.0,
-        usable_bytes: space.1,
-        ..DescribeLogDirsResult::default()
-    }
+    topics.into_iter().map(topic).collect()
 }

@@ -6,7 +6,7 @@ use crate::api::reply::Close;
 use crate::api::topics::topic_view::{View, raw};
 use corelog_base::ErrorCode;
 use corelog_base::topic::{is_internal, validate_topic_name};
-use corelog_metadata::TopicImage;
+use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::Str;
 use corelog_protocol::messages::describe_topic_partitions_request::DescribeTopicPartitionsRequest;
 use corelog_protocol::messages::describe_topic_partitions_response::{
@@ -25,8 +25,10 @@ pub async fn handle(
     let view = View { image: &image, listener: &ctx.connection.listener };
     let all = request.topics.is_empty();
     let from = request.cursor.as_ref().map_or("", |cursor| &*cursor.topic_name);
+    let limit = request.response_partition_limit.min(ctx.shard.shared.config.network.max_request_partition_size_limit);
+    let mut left = usize::try_from(limit).unwrap_or(0).max(1);
     let names: BTreeSet<Str> = match all {
-        true => image.topics().map(|topic| (&*topic.name).into()).collect(),
+        true => page_names(ctx, &image, from, left).await,
         false => request.topics.iter().map(|topic| topic.name.clone()).collect(),
     };
     if let Some(cursor) = &request.cursor {
@@ -36,8 +38,6 @@ pub async fn handle(
             return Ok(DescribeTopicPartitionsResponse { topics, ..Default::default() });
         }
     }
-    let limit = request.response_partition_limit.min(ctx.shard.shared.config.network.max_request_partition_size_limit);
-    let mut left = usize::try_from(limit).unwrap_or(0).max(1);
     let mut response = DescribeTopicPartitionsResponse::default();
     let check = if all { RequestContext::is_authorized } else { RequestContext::authorize };
     let (mut allowed, mut denied, mut pace) = (Vec::new(), Vec::new(), Pace::default());
@@ -80,6 +80,26 @@ pub async fn handle(
         response.topics.extend(denied.into_iter().map(|name| refused(name, ErrorCode::TopicAuthorizationFailed)));
     }
     Ok(response)
+}
+
+/// The visible topics from `from` on that fill a page of `limit` partitions, and the next one.
+async fn page_names(ctx: &RequestContext, image: &MetadataImage, from: &str, limit: usize) -> BTreeSet<Str> {
+    let topics = image.topics().map(|topic| (&*topic.name, topic.partitions.len()));
+    let mut topics: Vec<(&str, usize)> = topics.filter(|(name, _)| *name >= from).collect();
+    topics.sort_unstable();
+    let (mut names, mut covered, mut pace) = (BTreeSet::new(), 0, Pace::default());
+    for (step, (name, partitions)) in topics.into_iter().enumerate() {
+        pace.yield_if_due_at_step(step).await;
+        if ctx.is_authorized(Operation::Describe, ResourceType::Topic, name) {
+            names.insert(Str::from(name));
+            if covered >= limit {
+                break;
+            }
+            // The cursor may be past all partitions of its topic.
+            covered += if name == from { 0 } else { partitions };
+        }
+    }
+    names
 }
 
 /// Tells nothing about the topic.

@@ -40,11 +40,11 @@ pub async fn handle(ctx: &RequestContext, request: MetadataRequest) -> Result<Me
     let view = View { image: &image, listener: &ctx.connection.listener };
     let named = request.topics.as_deref().filter(|topics| !(ctx.api_version == EMPTY_MEANS_ALL && topics.is_empty()));
     let found = match named {
-        None => image
-            .topics()
-            .filter(|topic| ctx.is_authorized(Operation::Describe, ResourceType::Topic, &topic.name))
-            .map(|topic| Ok(&**topic))
-            .collect(),
+        None => {
+            let may_describe = |name: &str| ctx.is_authorized(Operation::Describe, ResourceType::Topic, name);
+            let visible = image.topics().map(|topic| may_describe(&topic.name).then_some(&**topic));
+            Pace::collect(visible).await.into_iter().flatten().map(Ok).collect()
+        }
         Some(named) => match wrongly_named(named, ctx.api_version) {
             Some(error) => return Ok(refused(named, ctx.api_version, error)),
             None => asked(ctx, view, named, request.allow_auto_topic_creation).await,
@@ -126,7 +126,7 @@ async fn asked<'a>(
             Some(topic) => Ok(&**topic),
             None => Err(MetadataResponseTopic { topic_id: *id, ..failed(None, ErrorCode::UnknownTopicId) }),
         };
-        return ids.iter().map(by_id).collect();
+        return Pace::collect(ids.iter().map(by_id)).await;
     }
     let may_create = may_create && ctx.shard.shared.config.topics.auto_create;
     let (mut seen, mut to_create) = (HashSet::new(), Vec::new());

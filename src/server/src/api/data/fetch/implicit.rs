@@ -4,7 +4,6 @@ use super::idle;
 use super::plan::Plan;
 use super::respond::{self, ResponseBuilder};
 use crate::api::RequestContext;
-use crate::api::reply::Reply;
 use crate::partition::{Fetched, Reader};
 use crate::shard::fetch_session::{AnswerSource, Cached, IdleAnswer, ImplicitSession, Key, NO_SESSION, Pending};
 use corelog_base::ErrorCode;
@@ -37,7 +36,7 @@ pub fn begin(
 }
 
 /// The response with every partition of the request. Returns `session` to the connection.
-pub fn answer(ctx: &RequestContext, mut plan: Plan, mut session: Box<ImplicitSession>) -> Reply {
+pub fn answer(ctx: &RequestContext, mut plan: Plan, mut session: Box<ImplicitSession>) -> ResponseBuilder {
     for planned in &plan.partitions {
         let Fetched { high_watermark, last_stable_offset, log_start_offset, .. } = planned.answer;
         let idle_at = planned.id.zip(plan.idle_at(&planned.answer)).filter(|_| !planned.answer.is_urgent());
@@ -70,5 +69,5 @@ pub fn answer(ctx: &RequestContext, mut plan: Plan, mut session: Box<ImplicitSes
     if plan.partitions.iter().all(|planned| planned.id.is_some()) {
         ctx.connection.implicit_session.set(Some(session));
     }
-    builder.throttle_and_finish(ctx)
+    builder
 }

@@ -90,7 +90,9 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         Box::pin(respond::trim_to_batches(&mut plan, limits.max_bytes)).await;
     }
     ctx.pause_after_handler().await;
-    respond::answer(&ctx, plan, kept, limits.max_bytes)
+    let response = respond::answer(&ctx, plan, kept, limits.max_bytes);
+    ctx.pause_after_handler().await;
+    response.throttle_and_finish(&ctx)
 }
 
 fn limits(ctx: &RequestContext, request: &FetchRequest, allowance: FetchAllowance) -> Limits {

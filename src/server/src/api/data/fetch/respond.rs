@@ -47,7 +47,7 @@ fn without_records(ctx: &RequestContext, mut response: FetchResponse) -> Reply {
 }
 
 /// The answer to `plan`, at most `max_bytes` of records beside the first partition's.
-pub fn answer(ctx: &RequestContext, mut plan: Plan, watch: Option<SessionWatch>, max_bytes: u32) -> Reply {
+pub fn answer(ctx: &RequestContext, mut plan: Plan, watch: Option<SessionWatch>, max_bytes: u32) -> ResponseBuilder {
     trim(&mut plan, max_bytes);
     // Only now: as in Kafka, a partial batch counts towards `min_bytes` and `max_bytes`.
     plan.partitions.iter_mut().flat_map(|it| &mut it.answer.records).for_each(FileRange::drop_known_partial_batch);
@@ -78,7 +78,7 @@ pub fn answer(ctx: &RequestContext, mut plan: Plan, watch: Option<SessionWatch>,
         }
     }
     drop(sessions);
-    builder.throttle_and_finish(ctx)
+    builder
 }
 
 /// A response, and the file ranges for its gaps.
