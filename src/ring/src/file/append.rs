@@ -20,12 +20,22 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 static ARE_DISKS_ISOLATED: AtomicBool = AtomicBool::new(false);
+/// The device that has the metadata log and no log directory, or zero.
+static METADATA_DEVICE: AtomicU64 = AtomicU64::new(0);
 
-/// Sends all plain appends to their disks' threads from now on, if `dirs` are on more than one device. Blocking.
-pub fn isolate_disks<'a>(dirs: impl Iterator<Item = &'a Path>) {
-    let mut devices = dirs.filter(|_| !crate::sim::is_active()).filter_map(|dir| Some(dir.metadata().ok()?.dev()));
-    if devices.next().is_some_and(|first| devices.any(|other| other != first)) {
+/// From now on plain appends go to their disks' threads: all if `dirs` are on several devices, and those of a metadata log
+/// on its own device. Blocking.
+pub fn isolate_disks<'a>(dirs: impl Iterator<Item = &'a Path>, metadata_dir: &Path) {
+    if crate::sim::is_active() {
+        return;
+    }
+    let device_of = |dir: &Path| Some(dir.metadata().ok()?.dev());
+    let mut devices = dirs.filter_map(device_of);
+    let Some(first) = devices.next() else { return };
+    if devices.any(|other| other != first) {
         ARE_DISKS_ISOLATED.store(true, Ordering::Relaxed);
+    } else if let Some(own) = device_of(metadata_dir).filter(|it| *it != first) {
+        METADATA_DEVICE.store(own, Ordering::Relaxed);
     }
 }
 
@@ -74,6 +84,7 @@ const UNCACHED_READS_SINCE: KernelVersion = KernelVersion { major: 6, minor: 14 
 
 /// One device's path and health, shared by all files on it.
 pub(crate) struct Device {
+    number: Option<u64>,
     path: AppendPath,
     /// Whether appends gain from blocks reserved ahead: on ext4 a third of the write's CPU, on XFS nothing.
     pub(crate) reserves_blocks: bool,
@@ -102,7 +113,10 @@ impl Device {
     pub(crate) fn of(dev: u64, kind: impl FnOnce() -> FsKind) -> Arc<Self> {
         static DEVICES: Mutex<Option<HashMap<u64, Arc<Device>>>> = Mutex::new(None);
         let mut devices = DEVICES.lock().unwrap_or_else(PoisonError::into_inner);
-        let device = devices.get_or_insert_default().entry(dev).or_insert_with(|| Arc::new(Self::new(&kind())));
+        let device = devices
+            .get_or_insert_default()
+            .entry(dev)
+            .or_insert_with(|| Arc::new(Self { number: Some(dev), ..Self::new(&kind()) }));
         device.clone()
     }
 
@@ -131,6 +145,7 @@ impl Device {
     pub(crate) fn with_path(path: AppendPath) -> Self {
         let uncached = kernel_version().is_some_and(|kernel| kernel >= UNCACHED_READS_SINCE);
         Self {
+            number: None,
             path,
             writes_wait_for_syncs: false,
             reserves_blocks: false,
@@ -181,7 +196,8 @@ impl Device {
     /// See [`isolate_disks`].
     #[inline]
     pub(super) fn is_isolated(&self) -> bool {
-        ARE_DISKS_ISOLATED.load(Ordering::Relaxed) && self.path == AppendPath::Plain
+        (ARE_DISKS_ISOLATED.load(Ordering::Relaxed) || self.number == Some(METADATA_DEVICE.load(Ordering::Relaxed)))
+            && self.path == AppendPath::Plain
     }
 
     /// Whether a write of `len` bytes belongs on the disk's threads.

@@ -122,7 +122,8 @@ impl File {
         let (file, probes) = (self.clone(), u64::from(self.0.device.was_slow_lately(clock::mono())));
         self.0.device.probing_writes.fetch_add(probes, Ordering::Relaxed);
         self.0.worker_writes.fetch_add(1, Ordering::SeqCst);
-        self.disk().run_append(move || {
+        let len = parts.iter().map(Bytes::len).sum();
+        let write = move || {
             file.wait_for_core_reads();
             let begun = clock::mono();
             let before = file.0.device.is_watched(begun).then(|| (limits::thread_waits(), clock::cpu_of_this_thread()));
@@ -136,7 +137,13 @@ impl File {
             file.0.worker_writes.fetch_sub(1, Ordering::Relaxed);
             file.0.device.probing_writes.fetch_sub(probes, Ordering::Relaxed);
             result
-        })
+        };
+        // On a slow disk each write of a batch would wait for those before it.
+        if self.0.device.is_slow(clock::mono()) {
+            self.disk().run_append(write)
+        } else {
+            self.disk().run_write(len, write)
+        }
     }
 
     fn reserve_and_write(&self, parts: &[IoSlice<'_>], pos: u64, begun: Instant) -> io::Result<usize> {

@@ -11,6 +11,7 @@ use crate::runtime::activity::Activity;
 use crate::runtime::packing::Place;
 use crate::runtime::timer::Timers;
 use crate::runtime::turns::Turns;
+use crate::runtime::write_batches::WriteBatches;
 use crate::stats::CoreStats;
 use crate::{Backend, allocator, epoll, uring};
 use corelog_base::Instant;
@@ -45,6 +46,7 @@ pub(crate) struct Core {
     pub(crate) doorbell: Arc<Doorbell>,
     /// Cores for which this one has something; if they are parked they are woken with the next turn.
     to_ring: RefCell<Vec<Arc<Doorbell>>>,
+    pub(crate) write_batches: WriteBatches,
     pub(crate) config: RingConfig,
     pub(crate) buffers: ReceiveBuffers,
     pub(crate) buffer_pool: Arc<BufferPool>,
@@ -85,6 +87,7 @@ impl Core {
             timers: RefCell::default(),
             doorbell,
             to_ring: RefCell::default(),
+            write_batches: WriteBatches::default(),
             config,
             buffers,
             buffer_pool: BufferPool::new(config.idle_buffer_bytes_max),
@@ -162,8 +165,9 @@ impl Core {
         }
     }
 
-    /// Wakes the cores for which there is something.
+    /// Wakes the cores and the disks' threads for which there is something.
     pub(crate) fn ring_others(&self) {
+        self.write_batches.start_all();
         for bell in self.to_ring.borrow_mut().drain(..) {
             bell.end_park();
         }

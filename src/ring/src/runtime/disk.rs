@@ -5,6 +5,7 @@
 //! - One disk occupies few of the ring's workers with syncs and reads. The rest go to its own threads.
 
 use super::pool::{Blocking, Group, Groups, run_on};
+use super::write_batches;
 use crate::sim;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -92,6 +93,15 @@ impl Disk {
     /// For work that a producer waits for.
     pub fn run_append<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
         run_on(&self.group().appends, job)
+    }
+
+    /// [`Self::run_append`] for a write of `len` bytes. The small writes of a core's turn share one thread.
+    pub(crate) fn run_write<T: Send + 'static>(
+        self,
+        len: usize,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Blocking<T> {
+        write_batches::add(&self.group().appends, len, job)
     }
 
     /// For work that a consumer waits for.

@@ -11,6 +11,7 @@ mod task;
 mod threads;
 pub(crate) mod timer;
 pub(crate) mod turns;
+pub(crate) mod write_batches;
 
 use super::reactor::Core;
 use super::{process, sim};

@@ -146,7 +146,7 @@ impl Pool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn submit(&'static self, job: Job) {
+    pub(super) fn submit(&'static self, job: Job) {
         if sim::is_active() {
             return sim::spawn_blocking(job);
         }
@@ -301,19 +301,33 @@ fn run_into<T: Send + 'static>(
 ) -> Blocking<T> {
     let shared = outcome.clone();
     pool.submit(Box::new(move || {
-        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(job));
-        let done = result.map_or(Outcome::Panicked, Outcome::Done);
+        let done = outcome_of(job);
         let finish = move || deliver(&shared, done);
         if sim::is_active() { sim::finish_blocking(Box::new(finish)) } else { finish() }
     }));
     Blocking(outcome)
 }
 
-fn deliver<T>(outcome: &Mutex<Outcome<T>>, done: Outcome<T>) {
+/// Splits `job` from its result. Whoever runs it has to fire the waker that it returns.
+pub(super) fn prepare<T: Send + 'static>(
+    job: impl FnOnce() -> T + Send + 'static,
+) -> (impl FnOnce() -> Option<RemoteWaker> + Send + 'static, Blocking<T>) {
+    let outcome = Arc::new(Mutex::new(Outcome::Running(None)));
+    let shared = outcome.clone();
+    (move || store(&shared, outcome_of(job)), Blocking(outcome))
+}
+
+fn outcome_of<T>(job: impl FnOnce() -> T) -> Outcome<T> {
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(job)).map_or(Outcome::Panicked, Outcome::Done)
+}
+
+fn store<T>(outcome: &Mutex<Outcome<T>>, done: Outcome<T>) -> Option<RemoteWaker> {
     let before = std::mem::replace(&mut *outcome.lock().unwrap_or_else(PoisonError::into_inner), done);
-    if let Outcome::Running(Some(waker)) = before {
-        waker.fire();
-    }
+    if let Outcome::Running(waker) = before { waker } else { None }
+}
+
+fn deliver<T>(outcome: &Mutex<Outcome<T>>, done: Outcome<T>) {
+    store(outcome, done).into_iter().for_each(RemoteWaker::fire);
 }
 
 impl<T> Future for Blocking<T> {

@@ -87,7 +87,7 @@ impl Server {
         let Self { config, held, tls, outbound, sasl } = self;
         let NodeResources { identity, log_dirs, controller, metadata_dir, audit, descriptors } = node;
         if config.settings.flag("corelog.log.dir.isolation.enable") {
-            corelog_ring::append::isolate_disks(log_dirs.dirs().iter().map(|dir| dir.path()));
+            corelog_ring::append::isolate_disks(log_dirs.dirs().iter().map(|dir| dir.path()), &config.metadata_log_dir);
         }
         let service_budget = ServiceBudget::new(memory_limit(&config, BUDGET_KEY), descriptors, &services_on(&config));
         let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
