@@ -99,7 +99,9 @@ async fn verify_gap(shard: Rc<Shard>, id: TopicIdPartition, gap: Range<Offset>) 
         None => verify(&shard, id, gap.start..gap.start.plus(1)).await,
         // The operator accepts all its gaps at once, so none may raise the warning again after a restart.
         Some(ReplicaFault::Damaged) if is_only_replica(&shard, &id) => {
-            note_lost(&shard, &partition, gap, &shard.shared.replica_faults.cause(&id)).await
+            if matches!(partition.verify(gap.start).await, Verdict::Gap(_) | Verdict::Damaged(_)) {
+                note_lost(&shard, &partition, gap, &shard.shared.replica_faults.cause(&id)).await;
+            }
         }
         // A repair reads the whole log.
         Some(ReplicaFault::Damaged | ReplicaFault::AwaitingReplica) => {}
@@ -120,7 +122,7 @@ async fn note_lost(shard: &Shard, partition: &Rc<Partition>, offsets: Range<Offs
     drop(partition.update_gaps(|gaps| gaps.note_lost(offsets)).await);
 }
 
-fn is_only_replica(shard: &Shard, id: &TopicIdPartition) -> bool {
+pub(super) fn is_only_replica(shard: &Shard, id: &TopicIdPartition) -> bool {
     shard.with_image(|image| image.partition(id).is_some_and(|it| it.replicas.len() == 1))
 }
 

@@ -5,6 +5,7 @@
 mod fill;
 
 use super::decisions::Obstacle;
+use super::detection::is_only_replica;
 use super::faults::{announce, clear_fault};
 use super::orders::ReplicaOrder;
 use crate::partition::{Gaps, Partition};
@@ -64,7 +65,7 @@ struct Repairer {
 /// Does nothing while a repair of the partition runs.
 pub(super) fn start(shard: &Rc<Shard>, partition: &Rc<Partition>) {
     let id = partition.id;
-    let is_alone = shard.borrow_image().partition(&id).is_some_and(|it| it.replicas.len() == 1);
+    let is_alone = is_only_replica(shard, &id);
     if !shard.replicas.leases.has(&id, Job::Repair) && (!is_alone || partition.refuses_gaps()) {
         let repairer = Repairer::new(shard, partition, shard.replicas.leases.request(id, Job::Repair));
         runtime::spawn_background(async move { _ = repairer.run().await }).detach();

@@ -7,12 +7,12 @@ use crate::shard::replicas::WarningKind;
 use crate::shard::replication::repair_fetch::{Answer, ask, fetch};
 use corelog_base::local::oneshot;
 use corelog_base::{BrokerId, ErrorCode, Offset, TopicIdPartition, TopicPartition};
+use corelog_cluster::peer::before;
 use corelog_cluster::replication::{ReplicaFault, reported_compaction};
 use corelog_log::recovery::repair::intact_offsets;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
 use corelog_protocol::Records;
-use corelog_ring::runtime;
-use futures_lite::future::or;
+use corelog_ring::{clock, runtime};
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -161,11 +161,8 @@ async fn discard(
         }
     })
     .detach();
-    let still_running = async {
-        runtime::sleep(COMPARISON_WAIT).await;
-        Err(OrderError::StillComparing)
-    };
-    or(async { outcome.await.unwrap_or(Err(OrderError::NotOpen)) }, still_running).await
+    let outcome = before(clock::mono().plus(COMPARISON_WAIT), outcome).await.ok_or(OrderError::StillComparing)?;
+    outcome.unwrap_or(Err(OrderError::NotOpen))
 }
 
 /// Reads the leader's batches for the committed offsets of an open log. A leader may not know of its own damage.

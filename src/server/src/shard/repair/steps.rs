@@ -1,5 +1,6 @@
 //! Performs repairs on the core that owns the replicas.
 
+use super::detection::is_only_replica;
 use super::faults::{announce, clear_fault};
 use super::holes;
 use super::orders::ReplicaOrder;
@@ -62,7 +63,7 @@ async fn prepare(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition,
 
 fn release(shard: &Shard, partition: &Rc<Partition>) {
     let id = partition.id;
-    if shard.with_image(|image| image.partition(&id).is_some_and(|it| it.replicas.len() == 1)) {
+    if is_only_replica(shard, &id) {
         report_loss(shard, partition, None, shard.shared.replica_faults.cause(&id));
     }
     if shard.shared.replica_faults.is_rebuilt(&id) {
