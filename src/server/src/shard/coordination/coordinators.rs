@@ -12,7 +12,7 @@ use corelog_base::{ErrorCode, LeaderEpoch, Now, TopicIdPartition, Uuid};
 use corelog_coordinator::group::{GroupConfig, Groups, RegexScan, Request, ScanLimits, ShareGroups};
 use corelog_coordinator::share::{ShareStateConfig, ShareStates, Work as ShareWork};
 use corelog_coordinator::transaction::Transactions;
-use corelog_coordinator::{Coordinator, CoordinatorConfig, Machine};
+use corelog_coordinator::{Coordinator, CoordinatorConfig, Machine, Phase};
 use corelog_metadata::MetadataDelta;
 use corelog_record::Compression;
 use corelog_ring::isolation::Threads;
@@ -174,6 +174,9 @@ impl Coordinators {
     pub(in crate::shard) fn take_image(&self, shard: &Shard, delta: &MetadataDelta) {
         let image = shard.image();
         for (_, coordinator) in self.groups.borrow().values() {
+            coordinator.take_image(&image, delta);
+        }
+        for (_, coordinator) in self.share.borrow().values().filter(|(_, it)| it.phase() == Phase::Loading) {
             coordinator.take_image(&image, delta);
         }
         let topics: Vec<(String, Uuid)> = delta.deleted_topics().map(|(id, name)| (name.to_string(), id)).collect();
