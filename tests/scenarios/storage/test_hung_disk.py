@@ -6,6 +6,7 @@ import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 from kafka.record.memory_records import MemoryRecordsBuilder
@@ -46,11 +47,13 @@ def frozen(disk):
         subprocess.run(["fsfreeze", "--unfreeze", disk.path], check=True)
 
 
-def produce_idempotently(node, topic, producer_id):
-    batch = MemoryRecordsBuilder(magic=2, compression_type=0, batch_size=1 << 20, producer_id=producer_id, producer_epoch=0, base_sequence=0)
-    batch.append(None, None, VALUE)
+def produce_briefly(node, topic, producer_id=-1, partitions=(0,), value=VALUE):
+    """Returns the first partition's error without waiting for the disk."""
+    first = min(producer_id, 0)
+    batch = MemoryRecordsBuilder(magic=2, compression_type=0, batch_size=1 << 20, producer_id=producer_id, producer_epoch=first, base_sequence=first)
+    batch.append(None, None, value)
     batch.close()
-    data = [{"Name": topic, "PartitionData": [{"Index": 0, "Records": bytes(batch.buffer())}]}]
+    data = [{"Name": topic, "PartitionData": [{"Index": index, "Records": bytes(batch.buffer())} for index in partitions]}]
     return node.ask(0, 9, node.broker, Acks=-1, TimeoutMs=1, TopicData=data)["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
 
 
@@ -59,19 +62,61 @@ def test_the_backlog_of_a_hung_disk_is_bounded_and_leaves_memory_for_other_produ
     broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, corelog_cores=1)
     # 128 MiB for frames, and 32 MiB for each backlog.
     broker.prefix = ["prlimit", f"--data={512 << 20}"]
-    node = Standalone(broker.start())
-    for topic in ("a", "b"):
-        node.create_topic(topic, [[1]], segment_bytes=1 << 20)
-        assert node.produce(topic, [VALUE]) == 0
-    topic, hung_topic = ("a", "b") if (healthy / "a-0").exists() else ("b", "a")
-    # The first batch rolls, so it hangs on the disk's threads and not on the core.
+    node, topic, hung_topic = start_with_a_topic_on_each_disk(broker, healthy, segment_bytes=1 << 20)
     with ThreadPoolExecutor(8) as pool, frozen(large_disk):
-        errors = list(pool.map(lambda id: produce_idempotently(node, hung_topic, id), range(250)))
+        errors = list(pool.map(lambda id: produce_briefly(node, hung_topic, id), range(250)))
         assert set(errors) == {REQUEST_TIMED_OUT, KAFKA_STORAGE_ERROR}
         assert errors.count(REQUEST_TIMED_OUT) * len(VALUE) < 40 << 20
         assert node.produce(topic, [VALUE]) == 0
     wait_for(lambda: node.high_watermark(hung_topic) == 1 + errors.count(REQUEST_TIMED_OUT), "the backlog is written", 60)
     assert node.produce(hung_topic, [VALUE]) == 0
+
+
+def start_with_a_topic_on_each_disk(broker, healthy, **configs):
+    node = Standalone(broker.start())
+    for topic in ("a", "b"):
+        node.create_topic(topic, [[1]], **configs)
+        assert node.produce(topic, [b"old"]) == 0
+    return (node, "a", "b") if (healthy / "a-0").exists() else (node, "b", "a")
+
+
+def test_the_backlog_of_a_stalled_disk_is_bounded_for_producers_that_are_not_idempotent(large_disk, make_broker, tmp_path):
+    healthy, keys = tmp_path / "healthy", {"corelog_cores": 1, "corelog_log_dir_stall_timeout_ms": 2000, **ADMIN}
+    broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, **keys)
+    broker.prefix = ["prlimit", f"--data={512 << 20}"]
+    node, topic, hung_topic = start_with_a_topic_on_each_disk(broker, healthy)
+    with ThreadPoolExecutor(8) as pool, frozen(large_disk):
+        assert produce_briefly(node, hung_topic) == REQUEST_TIMED_OUT
+        wait_for(lambda: health(node.broker).get("stalled_log_dirs"), "the disk is named", 30)
+        errors = list(pool.map(lambda _: produce_briefly(node, hung_topic), range(250)))
+        assert errors.count(REQUEST_TIMED_OUT) * len(VALUE) < 40 << 20
+        assert node.produce(topic, [VALUE]) == 0
+
+
+def test_writes_that_hang_leave_descriptors_for_another_disk(large_disk, make_broker, tmp_path):
+    healthy = tmp_path / "healthy"
+    broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, corelog_cores=1)
+    broker.nofile = 256
+    node = Standalone(broker.start())
+    node.create_topic("t", [[1]] * 500)
+    for partition in range(500):
+        wait_for(lambda: node.produce("t", [b"old"], partition, via=node.broker) == 0, "the log is opened", 30)
+    hung = [partition for partition in range(500) if not (healthy / f"t-{partition}").exists()]
+    with frozen(large_disk):
+        assert produce_briefly(node, "t", partitions=hung, value=b"new") == REQUEST_TIMED_OUT
+        assert node.produce("t", [b"new"], min(set(range(500)) - set(hung))) == 0
+    wait_for(lambda: node.high_watermark("t", hung[-1]) == 2, "the queue is written", 30)
+
+
+def test_a_frozen_metadata_disk_holds_up_no_append(large_disk, make_broker, tmp_path):
+    node = Standalone(make_broker(log_dirs=tmp_path / "healthy", metadata_log_dir=large_disk.path / "metadata", corelog_cores=1).start())
+    node.create_topic("t", [[1]])
+    threads = Path(f"/proc/{node.broker.process.pid}/task")
+    with ThreadPoolExecutor(1) as pool, frozen(large_disk):
+        created = pool.submit(node.create_topic, "new", [[1]])
+        wait_for(lambda: any(") D " in stat.read_text() for stat in threads.glob("*/stat")), "a write hangs", 30)
+        assert node.produce("t", [VALUE]) == 0
+    created.result()
 
 
 def test_logs_that_a_hung_disk_cannot_create_take_no_threads_from_another_disk(large_disk, make_broker, tmp_path):
@@ -85,15 +130,12 @@ def test_logs_that_a_hung_disk_cannot_create_take_no_threads_from_another_disk(l
 
 def test_a_frozen_disk_is_named_and_holds_up_no_append_or_metadata_change(large_disk, make_broker, tmp_path):
     healthy, keys = tmp_path / "healthy", {"corelog_cores": 1, "corelog_log_dir_stall_timeout_ms": 2000, **ADMIN}
-    node = Standalone(make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, **keys).start())
-    for topic in ("a", "b"):
-        node.create_topic(topic, [[1]])
-        assert node.produce(topic, [b"old"]) == 0
-    topic, hung_topic = ("a", "b") if (healthy / "a-0").exists() else ("b", "a")
+    broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, **keys)
+    node, topic, hung_topic = start_with_a_topic_on_each_disk(broker, healthy)
     create = lambda name: node.ask(19, 5, Topics=[{"Name": name, "NumPartitions": 2, "ReplicationFactor": 1}])["Topics"][0]["ErrorCode"]
     with frozen(large_disk):
         assert create("new") == 0
-        assert produce_idempotently(node, hung_topic, 1) == REQUEST_TIMED_OUT
+        assert produce_briefly(node, hung_topic, 1) == REQUEST_TIMED_OUT
         assert node.ask(20, 5, TopicNames=[hung_topic], TimeoutMs=30000)["Responses"][0]["ErrorCode"] == 0
         assert create(hung_topic) == 0
         assert node.produce(topic, [VALUE]) == 0

@@ -3,6 +3,7 @@
 //! A batch keeps its whole frame in the receive budget until it is written, and all disks share that budget. So batches for a
 //! disk that is behind are copied out of their frames, and charged to the disk. Their producers are held back by the limits
 //! of their own connections, and idempotent ones are refused once the disk's share of the memory is full.
+//! If the disk has also stalled, all are.
 
 use super::Partition;
 use bytes::Bytes;

@@ -127,7 +127,7 @@ fn open_later(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition) {
         repair::set_fault(shard, id, name, ReplicaFault::NoResources, CAUSE);
     } else {
         tracing::warn!(topic = %name.topic, partition = %name, error = CAUSE, "cannot open the log; retrying");
-        shard.maintenance.full_disks.wait_for_descriptors(shard, id);
+        shard.maintenance.full_disks.retry_later(shard, id);
     }
     shard.replicas.set_offline(id);
 }
@@ -211,7 +211,7 @@ fn open_failed(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, e
         tracing::warn!(topic = %name.topic, partition = %name, %error, "cannot open the log until the disk has free space");
     } else if errno::is_out_of_descriptors(error) {
         tracing::warn!(topic = %name.topic, partition = %name, %error, "cannot open the log; retrying");
-        shard.maintenance.full_disks.wait_for_descriptors(shard, id);
+        shard.maintenance.full_disks.retry_later(shard, id);
     } else {
         tracing::error!(
             topic = %name.topic, partition = %name, %error,

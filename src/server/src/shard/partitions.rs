@@ -52,8 +52,12 @@ impl Shard {
             return refused;
         }
         let has_room = partition.charge_backlog(&mut ask.records, self.shared.log_dirs.dirs().len());
-        // Only an idempotent producer retries in order.
-        if !has_room && header.is_some_and(|header| header.has_producer()) && partition.leads().is_some() {
+        // Only an idempotent producer retries in order. The others are refused once the disk has stalled.
+        if !has_room
+            && (header.is_some_and(|header| header.has_producer())
+                || partition.with_log(|log| log.health().is_stalled()))
+            && partition.leads().is_some()
+        {
             let name = &partition.name;
             tracing::warn!(topic = %name.topic, partition = %name, "refusing writes: the log dir's backlog is full");
             return refuse(ErrorCode::KafkaStorageError);

@@ -14,6 +14,7 @@ use crate::shard::replicas::{Job, Lease, WarningKind};
 use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices, call_all};
 use corelog_base::local::Event;
 use corelog_base::{Instant, Offset, TimestampMs, TopicIdPartition, TopicPartition};
+use corelog_cluster::peer::before;
 use corelog_cluster::replication::ReplicaFault;
 use corelog_log::cleaner::range::{Cleanable, cleanable};
 use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, RoundStep, Throttle};
@@ -167,7 +168,7 @@ async fn clean_logs(shard: Rc<Shard>, worker: usize) {
         shard.maintenance.cleaner.pending.set(false);
         let (dirtiest, look_again) = survey_all(&shard).await;
         let cleaned = match dirtiest {
-            Some((core, id)) => shard.call(core, move |owner| clean(owner, id)).await.unwrap_or(false),
+            Some((core, id)) => shard.call(core, move |owner| clean_unless_stalled(owner, id)).await.unwrap_or(false),
             None => false,
         };
         if !cleaned {
@@ -206,7 +207,7 @@ async fn survey(shard: Rc<Shard>) -> Survey {
         let first_segment = partition.first_segment();
         let has_work = if cleaner.is_uncleanable(&id) || retry_at.borrow().contains_key(&id) {
             true
-        } else if !shard.replicas.leases.is_free(&id, Job::Compaction) {
+        } else if is_stalled(&partition) || !shard.replicas.leases.is_free(&id, Job::Compaction) {
             if shard.shared.replica_faults.get(&id) == Some(ReplicaFault::AwaitingReplica) {
                 warnings.set(
                     WarningKind::Compaction,
@@ -282,6 +283,23 @@ async fn cleanable_range(shared: &SharedServices, partition: &Partition) -> io::
         found.look_again = Some(now);
     }
     Ok(Some(found))
+}
+
+fn is_stalled(partition: &Partition) -> bool {
+    partition.with_log(|log| log.health().is_stalled())
+}
+
+/// A round on a stalled disk goes on by itself, so that the other disks are cleaned meanwhile.
+async fn clean_unless_stalled(shard: Rc<Shard>, id: TopicIdPartition) -> bool {
+    let Some(dir) = shard.partition(&id).map(|it| it.with_log(|log| log.health().clone())) else { return false };
+    let mut round = runtime::spawn(clean(shard.clone(), id));
+    while !dir.is_stalled() {
+        if let Some(outcome) = before(shard.now().mono.plus(RETRY_AFTER_MIN), &mut round).await {
+            return outcome;
+        }
+    }
+    round.detach();
+    true
 }
 
 /// Runs one round over a log of this core. True where the next round may follow without a pause.

@@ -45,8 +45,8 @@ impl FullDisks {
         self.waiting.borrow_mut().remove(id);
     }
 
-    /// The same as [`Self::wait_for_space`], for a log that found no descriptor. The directory goes on taking writes.
-    pub(in crate::shard) fn wait_for_descriptors(&self, shard: &Rc<Shard>, id: TopicIdPartition) {
+    /// The same as [`Self::wait_for_space`], for a log that found no descriptor or a slow disk. The directory goes on taking writes.
+    pub(in crate::shard) fn retry_later(&self, shard: &Rc<Shard>, id: TopicIdPartition) {
         self.waiting.borrow_mut().insert(id);
         if self.is_retry_planned.replace(true) {
             return;

@@ -8,6 +8,7 @@
 use super::cleaner::wake_cleaner;
 use super::disk_full::handle_disk_full;
 use super::housekeeping::set_checkpoint;
+use super::write_slots::{DirSlots, WriteSlots};
 use crate::partition::{PREFETCHED_MAX, Partition, prefetch_all};
 use crate::shard::Shard;
 use crate::shard::failure::{close_if_inconsistent, disk_failed};
@@ -17,10 +18,8 @@ use corelog_log::Access;
 use corelog_ring::runtime::Disk;
 use corelog_ring::{prefetch, runtime};
 use std::cell::RefCell;
-use std::future::poll_fn;
 use std::io;
 use std::rc::{Rc, Weak};
-use std::task::Poll;
 use std::time::Duration;
 
 /// How often producers' deadlines are looked at while any producer waits.
@@ -36,6 +35,7 @@ pub(in crate::shard) struct Flusher {
     /// Partitions that accepted something which is not written yet.
     dirty: RefCell<Vec<Rc<Partition>>>,
     dirty_event: Event,
+    slots: WriteSlots,
     /// Partitions in which producers may be waiting.
     swept: RefCell<Vec<TopicIdPartition>>,
 }
@@ -54,29 +54,36 @@ impl Flusher {
         dirty.push(partition.clone());
     }
 
-    /// Writes what `partition` accepted, after `OpenFiles::begin_write`.
-    /// A write that has to wait goes on in its own task.
-    pub(in crate::shard) async fn write(&self, shard: &Rc<Shard>, partition: Rc<Partition>) {
-        shard.stats.writes.set(shard.stats.writes.get() + 1);
-        let job = match partition.begin_writes() {
-            Ok(Some(job)) => job,
-            ended => return self.end_write(shard, &partition, ended.map(drop)),
-        };
-        let (owner, id) = (shard.clone(), partition.id);
-        let mut writing = Box::pin(async move {
-            let written = partition.finish_writes(job).await;
-            owner.maintenance.flusher.end_write(&owner, &partition, written);
-        });
-        let done = poll_fn(|cx| Poll::Ready(writing.as_mut().poll(cx).is_ready())).await;
-        if !done {
-            runtime::spawn(writing).detach();
-            shard.partition(&id).inspect(|partition| self.sweep_acks(shard, partition));
+    /// Writes what `partition` accepted. A write that has to wait goes on in another task.
+    pub(in crate::shard) fn write(&self, shard: &Rc<Shard>, partition: Rc<Partition>) {
+        let slots = self.slots.of(shard, &partition);
+        if slots.try_take(shard) {
+            return self.write_in_slot(shard, partition, slots);
+        }
+        self.sweep_acks(shard, &partition);
+        if !partition.set_dirty(true) && slots.enqueue(partition) {
+            runtime::spawn(write_queued(shard.clone(), slots.clone())).detach();
         }
     }
 
-    fn end_write(&self, shard: &Rc<Shard>, partition: &Rc<Partition>, written: io::Result<()>) {
+    fn write_in_slot(&self, shard: &Rc<Shard>, partition: Rc<Partition>, slots: &Rc<DirSlots>) {
+        shard.stats.writes.set(shard.stats.writes.get() + 1);
+        let job = match partition.begin_writes() {
+            Ok(Some(job)) => job,
+            ended => return self.end_write(shard, &partition, slots, ended.map(drop)),
+        };
+        self.sweep_acks(shard, &partition);
+        let (shard, slots) = (shard.clone(), slots.clone());
+        runtime::spawn(async move {
+            let written = partition.finish_writes(job).await;
+            shard.maintenance.flusher.end_write(&shard, &partition, &slots, written);
+        })
+        .detach();
+    }
+
+    fn end_write(&self, shard: &Rc<Shard>, partition: &Rc<Partition>, slots: &DirSlots, written: io::Result<()>) {
         shard.maintenance.open_files.track(&shard.shared, partition);
-        shard.maintenance.open_files.end_write();
+        slots.release();
         if let Err(e) = written {
             return disk_failed(shard, partition, &e);
         }
@@ -159,10 +166,16 @@ pub async fn flush_dirty(shard: Rc<Shard>) {
         // Requests that were read in the same turn, or arrived since, go with these: fewer writes, fuller answers.
         runtime::let_others_run().await;
         for partition in prefetched_for_writing(shard.maintenance.flusher.dirty.take()) {
-            shard.maintenance.open_files.begin_write(&shard).await;
             partition.set_dirty(false);
-            shard.maintenance.flusher.write(&shard, partition).await;
+            shard.maintenance.flusher.write(&shard, partition);
         }
+    }
+}
+
+async fn write_queued(shard: Rc<Shard>, slots: Rc<DirSlots>) {
+    while let Some(partition) = slots.dequeue(&shard).await {
+        partition.set_dirty(false);
+        shard.maintenance.flusher.write_in_slot(&shard, partition, &slots);
     }
 }
 

@@ -13,6 +13,7 @@ pub(super) mod retention;
 pub mod stray_logs;
 mod token_expiry;
 pub mod tombstones;
+mod write_slots;
 
 pub use backup::{BackupError, stage_backup};
 pub use disk_full::{hold_reserves, release_reserves};

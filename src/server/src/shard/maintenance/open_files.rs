@@ -2,10 +2,9 @@
 //! closes those that were not used lately (the clock algorithm). A log opens its files again when it needs them.
 
 use crate::partition::Partition;
-use crate::shard::{Shard, SharedServices};
-use corelog_base::local::Event;
+use crate::shard::SharedServices;
 use corelog_ring::file;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
@@ -32,9 +31,6 @@ pub struct OpenFiles {
     /// The partitions that hold files, in the order in which the clock's hand comes to them. Each is in it once, so it
     /// never has more entries than the core has partitions, and those that were closed meanwhile.
     holders: RefCell<VecDeque<Weak<Partition>>>,
-    /// Writes under way: each may open one more file, and none of them can be closed before it ends.
-    writing: Cell<usize>,
-    write_ended: Event,
 }
 
 impl OpenFiles {
@@ -82,21 +78,6 @@ impl OpenFiles {
             self.close_idle(|| file::open_count() <= max - max / 8);
         }
     }
-
-    /// Waits until there is a descriptor for one more write, which then counts until [`Self::end_write`]. When
-    /// thousands of partitions are written in one turn, most of them have their files to open first.
-    pub(in crate::shard) async fn begin_write(&self, shard: &Shard) {
-        while self.writing.get() >= writes_max(shard.shared.open_files_max, file::open_count(), shard.shard_count()) {
-            self.write_ended.listen().await;
-        }
-        self.writing.set(self.writing.get() + 1);
-    }
-
-    /// A write that began with [`Self::begin_write`] has ended.
-    pub(in crate::shard) fn end_write(&self) {
-        self.writing.set(self.writing.get() - 1);
-        self.write_ended.notify();
-    }
 }
 
 /// True while closing idle files is not enough: they are held by what is under way.
@@ -110,10 +91,9 @@ fn scarce_from(max: usize) -> usize {
     max + max / 8
 }
 
-/// How many writes one of `cores` may have under way while `open` files are open: each core takes its part of what is
-/// left, and one always goes on.
-fn writes_max(max: usize, open: usize, cores: usize) -> usize {
-    (scarce_from(max).saturating_sub(open) / cores.max(1)).max(1)
+/// How many writes one of `queues` may have under way while `open` files are open: its part of what is left, and at least one.
+pub(super) fn writes_max(max: usize, open: usize, queues: usize) -> usize {
+    (scarce_from(max).saturating_sub(open) / queues.max(1)).max(1)
 }
 
 #[cfg(test)]

@@ -88,7 +88,7 @@ impl Fetcher {
             for data in prefetch::in_groups(topic.partitions, PREFETCHED_MAX, load) {
                 if bytes >= YIELD_AFTER_BYTES {
                     bytes = 0;
-                    write_all(shard, std::mem::take(&mut accepted), writing).await;
+                    write_all(shard, std::mem::take(&mut accepted), writing);
                     runtime::yield_now().await;
                     now = shard.now();
                 }
@@ -119,7 +119,7 @@ impl Fetcher {
                 }
             }
         }
-        write_all(shard, accepted, writing).await;
+        write_all(shard, accepted, writing);
         total
     }
 
@@ -203,10 +203,9 @@ impl Fetcher {
 }
 
 /// Starts the writes, and adds the partitions whose write or flush is still running to `writing`.
-async fn write_all(shard: &Rc<Shard>, accepted: Vec<Rc<Partition>>, writing: &mut Vec<TopicIdPartition>) {
+fn write_all(shard: &Rc<Shard>, accepted: Vec<Rc<Partition>>, writing: &mut Vec<TopicIdPartition>) {
     for partition in prefetched_for_writing(accepted) {
-        shard.maintenance.open_files.begin_write(shard).await;
-        shard.maintenance.flusher.write(shard, partition.clone()).await;
+        shard.maintenance.flusher.write(shard, partition.clone());
         writing.extend(partition.fetch_position().is_none().then_some(partition.id));
     }
 }
