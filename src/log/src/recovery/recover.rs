@@ -180,8 +180,8 @@ impl UnrecoveredLog {
             queue: VecDeque::new(),
             writing: false,
             flushing: false,
+            epoch_begun: on_disk.as_ref() != Some(&epochs),
             epochs_unwritten: on_disk.is_none_or(|on_disk| says_otherwise(on_disk, &epochs, end)),
-            epoch_begun: false,
             replacing: false,
             generation: 0,
             backup_hold: BackupHold::None,
@@ -248,8 +248,8 @@ impl Recovery {
     }
 }
 
-/// Whether the epoch file must be written anew. Epochs in it that begin at the log's end or later do no harm: the next
-/// start drops them too.
+/// Whether the epoch file must be written anew. Epochs in it that begin at the log's end or later do no harm until
+/// the next append: a start drops them too.
 fn says_otherwise(mut on_disk: Epochs, epochs: &Epochs, end: Offset) -> bool {
     on_disk.truncate_from_end(end);
     on_disk != *epochs

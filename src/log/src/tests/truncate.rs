@@ -114,6 +114,20 @@ fn a_log_whose_records_are_all_deleted_still_reports_its_last_epoch() {
 }
 
 #[test]
+fn an_epoch_without_records_leaves_the_file_before_the_previous_epoch_goes_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let (log, config) = filled(dir.path());
+    let file = log.dir().join("leader-epoch-checkpoint");
+    log.close().unwrap();
+    std::fs::write(&file, "0\n4\n0 0\n1 30\n2 60\n3 90\n").unwrap();
+    let mut log = open(dir.path(), &config, CLEAN);
+    log.append_as_leader(idempotent(7, 0, 90, 3), AppendOrigin::Client, LeaderEpoch(2), now()).unwrap();
+    write(&mut log);
+    assert_eq!(std::fs::read_to_string(file).unwrap(), "0\n3\n0 0\n1 30\n2 60\n");
+    assert_eq!(open(dir.path(), &config, UNCLEAN).end_offset(), Offset(93));
+}
+
+#[test]
 fn recovery_corrects_an_epoch_file_that_the_batches_contradict() {
     for wrong in ["0 0\n1 20\n2 60", "0 0\n1 45\n2 60", "0 0\n1 30\n2 70", "0 0\n1 30\n3 60"] {
         let dir = tempfile::tempdir().unwrap();
