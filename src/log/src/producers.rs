@@ -323,6 +323,15 @@ impl Producers {
         self.entries.values_mut().for_each(|entry| entry.batches.retain(|batch| batch.last_offset < offset));
     }
 
+    /// True if there were any.
+    pub(crate) fn forget_open_transactions(&mut self) -> bool {
+        let has_open = !self.open.is_empty();
+        for producer in std::mem::take(&mut self.open).into_values() {
+            self.entries.get_mut(producer).into_iter().for_each(|entry| entry.txn_first_offset = None);
+        }
+        has_open
+    }
+
     /// Voids all guards: under another leader a marker may have been written.
     pub fn forget_verifications(&mut self) {
         self.verifying.clear();

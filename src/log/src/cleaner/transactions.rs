@@ -109,7 +109,7 @@ impl Transactions {
         };
         Err(format!(
             "the transaction index {fault} at offset {offset}; to rebuild it, stop the broker and delete the .index of the \
-             segment with offset {}",
+             segment with offset {}. If this warning returns, run `corelog replica --rebuild`",
             indexed_abort.unwrap_or(offset)
         ))
     }

@@ -385,11 +385,56 @@ pub(crate) fn replay_producers(
     Ok(replay.producers)
 }
 
+/// [`replay_producers`] for a log that is being opened.
+///
+/// Without a snapshot it forgets the transactions that are open at damage, which may have taken their markers. They would hold
+/// back the last stable offset for good, and a later abort would hide them. After a clean stop a gap at a segment's end counts
+/// too: Apache Kafka then forgets all transactions.
+pub(super) fn restore_producers(
+    dir: &Path,
+    segments: &[Segment],
+    snapshots: &[Offset],
+    (end, was_clean): (Offset, bool),
+) -> io::Result<Producers> {
+    let mut replay = ProducerReplay::from_snapshot(dir, segments, snapshots, end)?;
+    if replay.has_snapshot {
+        return replay.read(dir, segments).map(|()| replay.producers);
+    }
+    for (segment, next) in segments.iter().zip(segments.iter().skip(1).map(|it| it.base).chain([end])) {
+        let (mut reached, mut has_forgotten) = (segment.base, false);
+        if segment.written.size > 0 {
+            let mut scanner = Scanner::open(&segment.path(dir), segment.written.size)?;
+            while let Some(batch) = scanner.next()? {
+                let Ok(batch) = batch.inspect_err(|_| has_forgotten |= replay.producers.forget_open_transactions())
+                else {
+                    break;
+                };
+                reached = batch.meta.last.plus(1);
+                match &batch.whole {
+                    Some(marker) if marker.check_crc().is_err() => {
+                        has_forgotten |= replay.producers.forget_open_transactions()
+                    }
+                    _ => replay.add(&batch),
+                }
+            }
+        }
+        if was_clean && reached < next {
+            has_forgotten |= replay.producers.forget_open_transactions();
+        }
+        if has_forgotten {
+            // A truncation would open them again. A full disk must not fail the start.
+            drop(fs::write_atomic(&FileKind::Snapshot.path(dir, next), &snapshot::encode(&replay.producers)));
+        }
+    }
+    Ok(replay.producers)
+}
+
 /// Producer state on its way from a snapshot to a later offset.
 pub(crate) struct ProducerReplay {
     /// The snapshot covers the batches before this offset.
     pub from: Offset,
     pub producers: Producers,
+    has_snapshot: bool,
 }
 
 impl ProducerReplay {
@@ -398,14 +443,14 @@ impl ProducerReplay {
         let from = segments.first().map_or(end, |s| s.base);
         for &offset in snapshots.iter().rev().filter(|s| **s <= end) {
             match snapshot::decode(&fs::read(&FileKind::Snapshot.path(dir, offset))?) {
-                Some(producers) => return Ok(Self { from: from.max(offset), producers }),
+                Some(producers) => return Ok(Self { from: from.max(offset), producers, has_snapshot: true }),
                 None => tracing::warn!(
                     file = %FileKind::Snapshot.path(dir, offset).display(),
                     "ignoring a malformed producer snapshot; rebuilding producer state from the log"
                 ),
             }
         }
-        Ok(Self { from, producers: Producers::default() })
+        Ok(Self { from, producers: Producers::default(), has_snapshot: false })
     }
 
     /// Adds all batches of `segments`.

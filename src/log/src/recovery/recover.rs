@@ -11,7 +11,7 @@ use crate::gaps::GapHistory;
 use crate::reading::hints::Hints;
 use crate::recovery::found::{Found, find};
 use crate::recovery::mend::Suspects;
-use crate::recovery::rebuild::{read_epochs, replay_producers, restore_first_epochs};
+use crate::recovery::rebuild::{read_epochs, restore_first_epochs, restore_producers};
 use crate::recovery::segments::load_segments;
 use crate::recovery::txn_rebuild;
 use crate::removal::disk;
@@ -149,7 +149,8 @@ impl UnrecoveredLog {
         epochs.truncate_from_end(end);
         epochs.truncate_from_start(start);
         let snapshots = self.sort_snapshots(&segments, end)?;
-        let mut producers = replay_producers(&self.dir, segments.make_contiguous(), &snapshots, end)?;
+        let mut producers =
+            restore_producers(&self.dir, segments.make_contiguous(), &snapshots, (end, recovery.clean))?;
         if let Err(e) =
             crate::recovery::recent_batches::restore(&self.dir, segments.make_contiguous(), &mut producers, now.wall)
         {

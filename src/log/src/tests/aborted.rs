@@ -114,3 +114,33 @@ fn aborted_records_stay_aborted_whichever_batch_of_a_closed_segment_is_damaged()
         }
     }
 }
+
+#[test]
+fn without_snapshots_a_damaged_marker_leaves_no_transaction_open() {
+    let damages: [fn(&mut Vec<u8>, usize); 3] = [
+        |bytes, marker| bytes.truncate(marker),
+        |bytes, marker| bytes[marker + 16] = 9,
+        |bytes, marker| bytes[marker + 76] ^= 1,
+    ];
+    for damage in damages {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        abort(&mut log, 1);
+        log.roll(now());
+        let mut unfinished = BatchBuilder::new(Offset(0)).producer(ProducerId(2), ProducerEpoch(0), 0).transactional();
+        unfinished.append(now().wall, None, Some(b"value"), &[]);
+        log.append_as_leader(unfinished.build(), AppendOrigin::Coordinator, LeaderEpoch(0), now()).unwrap();
+        write(&mut log);
+        let (file, snapshots) =
+            (log.file_of(Offset(0)), [2, 3].map(|at| FileKind::Snapshot.path(log.dir(), Offset(at))));
+        log.close().unwrap();
+        snapshots.iter().try_for_each(std::fs::remove_file).unwrap();
+        let mut bytes = std::fs::read(&file).unwrap();
+        let marker = batches(&bytes).next().unwrap().unwrap().size();
+        damage(&mut bytes, marker);
+        std::fs::write(&file, bytes).unwrap();
+        let log = open(dir.path(), &LogConfig::default(), CLEAN);
+        assert_eq!(log.producers().first_open(), Some(Offset(2)));
+        assert!(log.producers().get(ProducerId(1)).unwrap().coordinator_epoch <= 0);
+    }
+}
