@@ -325,6 +325,27 @@ def test_a_replica_that_was_away_beyond_the_hold_keeps_its_log_and_leads_last(ma
     assert table(cluster, "t", 1) == expected
 
 
+def test_the_only_offset_of_a_gap_aborts_the_transaction_that_ended_there(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_tombstone_hold_max_ms=0, **PROPERTIES).start()
+    cluster.ask(10, 3, Key="any", KeyType=1)
+    cluster.wait_for_isr(TRANSACTIONS)
+    cluster.create_topic("t", [[1, 2]], **EAGER)
+    producers = {name: TransactionalProducer(cluster, name) for name in ("older", "newer")}
+    for name, producer in producers.items():
+        write(cluster, "t", producer, **{f"void-{name}": "aborted"})
+    cluster[1].stop()
+    for name, producer in reversed(producers.items()):
+        producer.end(commit=False)
+        write(cluster, "t", producer, **{name: "committed"})
+        producer.end(commit=True)
+    wait_for(lambda: is_stable(cluster, "t", 0), "the markers are written")
+    compact_until_expired(cluster, "t", [2])
+    cluster.start().wait_for_isr("t")
+    replica(cluster[1], "--accept", "t-0")
+    wait_for(lambda: cluster.elect("t") == 0, "the replica leads again", 30)
+    assert table(cluster, "t", 1) == {"churn": "x", "older": "committed", "newer": "committed"}
+
+
 def test_after_an_unclean_election_a_rebuild_brings_back_the_values_that_a_replica_had_compacted_away(cluster):
     cluster.create_topic("unclean", [[2, 3]], **EAGER)
     write(cluster, "unclean", key="old")

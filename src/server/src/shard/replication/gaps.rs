@@ -15,6 +15,8 @@ use futures_lite::future::or;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+const LOOK_AHEAD_BYTES_MAX: usize = 16 << 20;
+
 pub(super) fn record_gap(shard: Rc<Shard>, partition: Rc<Partition>, fetch: Fetch) {
     let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::GapUpdate) else { return };
     runtime::spawn(async move { update(&shard, &partition, &lease, |gaps| gaps.note_fetch(&fetch)).await }).detach();
@@ -39,9 +41,12 @@ pub(super) fn end_open_transaction(
             lease.cancelled().await;
             None
         };
-        let removed = or(cancelled, transactions_without_records(&shard, &partition, fetch.log_end)).await;
-        match removed.filter(|_| partition.end_position() == position)?.into_iter().min_by_key(|(_, first)| *first) {
-            Some((producer, _)) => abort(&shard, &partition, producer, epoch),
+        let choice = async {
+            let removed = transactions_without_records(&shard, &partition, fetch.log_end).await?;
+            most_urgent(&shard, &partition, removed, fetch.log_end).await
+        };
+        match or(cancelled, choice).await.filter(|_| partition.end_position() == position)? {
+            Some(producer) => abort(&shard, &partition, producer, epoch),
             None => update(&shard, &partition, &lease, |gaps| gaps.note_fetch(&fetch)).await,
         }
     })
@@ -99,6 +104,32 @@ async fn transactions_without_records(
         }
     }
     Some(open)
+}
+
+/// The gap may have room for only one marker. That goes to the producer that writes again first, unless a marker of its own
+/// comes before. `None` if the leader cannot tell now.
+async fn most_urgent(
+    shard: &Shard,
+    partition: &Partition,
+    mut open: BTreeMap<ProducerId, Offset>,
+    mut next: Offset,
+) -> Option<Option<ProducerId>> {
+    let ((leader, _), mut bytes) = (partition.follows()?, 0);
+    while open.len() > 1 && bytes < LOOK_AHEAD_BYTES_MAX {
+        let records = match ask(shard, leader, partition.id, &(next..next.plus(1))).await {
+            Answer::Records { records, .. } if batches(&records).next().is_some_and(|it| it.is_ok()) => records,
+            Answer::Unknown if bytes == 0 => return None,
+            _ => break,
+        };
+        bytes += records.len();
+        for header in batches(&records).map_while(Result::ok).map(|batch| *batch.header()) {
+            if open.remove(&header.producer_id()).is_some() && (!header.is_control() || open.is_empty()) {
+                return Some(Some(header.producer_id()));
+            }
+            next = header.next_offset();
+        }
+    }
+    Some(open.into_iter().min_by_key(|(_, first)| *first).map(|(producer, _)| producer))
 }
 
 fn abort(shard: &Shard, partition: &Rc<Partition>, producer: ProducerId, epoch: LeaderEpoch) -> Option<()> {
