@@ -22,7 +22,11 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
     let (node, restarting) = (handle.clone(), handle.clone());
     let answer = move |request: &str| {
         ControlFlow::Continue(match request {
-            STALLS => corelog_http::admin::stalls_json(corelog_ring::clock::mono()).to_string(),
+            STALLS => {
+                let mut stalls = corelog_http::admin::stalls_json(corelog_ring::clock::mono());
+                stalls["stalled_log_dirs"] = node.shared().hung_dirs().into();
+                stalls.to_string()
+            }
             _ if !node.is_ready() => "the broker is still starting".into(),
             STATUS => status(&node, session),
             REMOTE_STORAGE => remote_storage(&node),

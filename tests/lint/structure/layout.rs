@@ -106,7 +106,7 @@ pub const FOLDERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("cluster/controller", &["security", "configs", "topics", "partitions", "brokers", "recovery"]),
-    ("coordinator", &["share_partition", "share", "transaction", "group"]),
+    ("coordinator", &["share_partition", "shell", "share", "transaction", "group"]),
     ("coordinator/group", &["classic", "offsets", "consumer", "share", "streams"]),
     ("metadata", &["image", "store"]),
     (

@@ -1,12 +1,12 @@
 """A disk that hangs holds up no other log directory."""
 
 import itertools
+import json
 import os
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 from kafka.record.memory_records import MemoryRecordsBuilder
@@ -15,13 +15,15 @@ from harness.cluster import wait_for
 from harness.logs import delete_records
 from harness.loopfs import FaultyFs, LoopFs
 from harness.observe import ADMIN
-from harness.paths import SCRATCH
+from harness.paths import CORELOG, SCRATCH
+from harness.process import run
 from harness.tiered import Standalone, health
 
 pytestmark = [pytest.mark.corelog, pytest.mark.loop_mount]
 #: each takes a segment
 VALUE = bytes(600_000)
 REQUEST_TIMED_OUT, KAFKA_STORAGE_ERROR = 7, 56
+WATCHED = {"corelog_cores": 1, "corelog_log_dir_stall_timeout_ms": 2000, **ADMIN}
 
 
 @pytest.fixture
@@ -81,13 +83,13 @@ def start_with_a_topic_on_each_disk(broker, healthy, **configs):
 
 
 def test_the_backlog_of_a_stalled_disk_is_bounded_for_producers_that_are_not_idempotent(large_disk, make_broker, tmp_path):
-    healthy, keys = tmp_path / "healthy", {"corelog_cores": 1, "corelog_log_dir_stall_timeout_ms": 2000, **ADMIN}
-    broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, **keys)
+    healthy = tmp_path / "healthy"
+    broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, **WATCHED)
     broker.prefix = ["prlimit", f"--data={512 << 20}"]
     node, topic, hung_topic = start_with_a_topic_on_each_disk(broker, healthy)
     with ThreadPoolExecutor(8) as pool, frozen(large_disk):
         assert produce_briefly(node, hung_topic) == REQUEST_TIMED_OUT
-        wait_for(lambda: health(node.broker).get("stalled_log_dirs"), "the disk is named", 30)
+        wait_for(lambda: "log dir is stalled" in broker.tail(), "the disk has stalled", 30)
         errors = list(pool.map(lambda _: produce_briefly(node, hung_topic), range(250)))
         assert errors.count(REQUEST_TIMED_OUT) * len(VALUE) < 40 << 20
         assert node.produce(topic, [VALUE]) == 0
@@ -96,27 +98,60 @@ def test_the_backlog_of_a_stalled_disk_is_bounded_for_producers_that_are_not_ide
 def test_writes_that_hang_leave_descriptors_for_another_disk(large_disk, make_broker, tmp_path):
     healthy = tmp_path / "healthy"
     broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, corelog_cores=1)
-    broker.nofile = 256
+    broker.nofile = 1024
     node = Standalone(broker.start())
-    node.create_topic("t", [[1]] * 500)
-    for partition in range(500):
+    node.create_topic("t", [[1]] * 800)
+    for partition in range(800):
         wait_for(lambda: node.produce("t", [b"old"], partition, via=node.broker) == 0, "the log is opened", 30)
-    hung = [partition for partition in range(500) if not (healthy / f"t-{partition}").exists()]
+    hung = [partition for partition in range(800) if not (healthy / f"t-{partition}").exists()]
     with frozen(large_disk):
         assert produce_briefly(node, "t", partitions=hung, value=b"new") == REQUEST_TIMED_OUT
-        assert node.produce("t", [b"new"], min(set(range(500)) - set(hung))) == 0
+        assert node.produce("t", [b"new"], min(set(range(800)) - set(hung))) == 0
     wait_for(lambda: node.high_watermark("t", hung[-1]) == 2, "the queue is written", 30)
 
 
-def test_a_frozen_metadata_disk_holds_up_no_append(large_disk, make_broker, tmp_path):
-    node = Standalone(make_broker(log_dirs=tmp_path / "healthy", metadata_log_dir=large_disk.path / "metadata", corelog_cores=1).start())
+def test_a_frozen_metadata_disk_is_named_and_holds_up_no_append(large_disk, make_broker, tmp_path):
+    metadata = f"{large_disk.path}/metadata"
+    node = Standalone(make_broker(log_dirs=tmp_path / "healthy", metadata_log_dir=metadata, **WATCHED).start())
     node.create_topic("t", [[1]])
-    threads = Path(f"/proc/{node.broker.process.pid}/task")
     with ThreadPoolExecutor(1) as pool, frozen(large_disk):
         created = pool.submit(node.create_topic, "new", [[1]])
-        wait_for(lambda: any(") D " in stat.read_text() for stat in threads.glob("*/stat")), "a write hangs", 30)
-        assert node.produce("t", [VALUE]) == 0
+        wait_for(lambda: health(node.broker).get("stalled_log_dirs") == [metadata], "the disk is named", 30)
+        assert health(node.broker)["status"] == "degraded" and node.produce("t", [VALUE]) == 0
     created.result()
+    wait_for(lambda: health(node.broker)["status"] == "ok", "the node is healthy again", 30)
+
+
+def test_a_compaction_that_hangs_is_named_and_other_disks_are_compacted_described_and_closed(large_disk, make_broker, tmp_path):
+    healthy, hung = tmp_path / "healthy", f"{large_disk.path}/data"
+    broker = make_broker(log_dirs=f"{hung},{healthy}", metadata_log_dir=healthy, log_cleaner_backoff_ms=50, **WATCHED)
+    node, topic, hung_topic = start_with_a_topic_on_each_disk(broker, healthy, segment_bytes=1 << 20)
+    assert not any(node.produce(name, [VALUE]) for name in 2 * (topic, hung_topic))
+    policy = [{"Name": "cleanup.policy", "Value": "compact"}]
+    compact = lambda name: node.ask(44, 1, Resources=[{"ResourceType": 2, "ResourceName": name, "Configs": policy}])
+    with frozen(large_disk):
+        compact(hung_topic)
+        wait_for(lambda: health(broker).get("stalled_log_dirs") == [hung], "the disk is named", 30)
+        compact(topic)
+        wait_for(lambda: any(f"{topic} 0" in it.read_text() for it in healthy.glob("cleaner-offset-checkpoint")), "a compaction", 30)
+        assert [it["TotalBytes"] > 0 for it in node.ask(35, 4, Topics=None)["Results"]] == [False, True]
+        (file := tmp_path / "doctor.properties").write_text(f"log.dirs={healthy}")
+        findings = json.loads(run([CORELOG, "doctor", "--json", "--config", file], check=False).out)["findings"]
+        assert [it["what"] for it in findings if "does not respond" in it["now"]] == [hung]
+        broker.process.terminate()
+        wait_for((healthy / ".kafka_cleanshutdown").exists, "the healthy directory is closed", 30)
+    assert broker.process.wait(60) == 0
+
+
+def test_a_marker_for_a_stalled_disk_times_out_and_the_others_are_written(large_disk, make_broker, tmp_path):
+    healthy = tmp_path / "healthy"
+    broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, **WATCHED)
+    node, topic, hung_topic = start_with_a_topic_on_each_disk(broker, healthy)
+    with frozen(large_disk):
+        produce_briefly(node, hung_topic)
+        markers = [{"ProducerId": id, "Topics": [{"Name": it, "PartitionIndexes": [0]}]} for id, it in enumerate((hung_topic, topic))]
+        results = node.ask(27, 1, Markers=markers)["Markers"]
+        assert [it["Topics"][0]["Partitions"][0]["ErrorCode"] for it in results] == [REQUEST_TIMED_OUT, 0]
 
 
 def test_logs_that_a_hung_disk_cannot_create_take_no_threads_from_another_disk(large_disk, make_broker, tmp_path):
@@ -129,8 +164,8 @@ def test_logs_that_a_hung_disk_cannot_create_take_no_threads_from_another_disk(l
 
 
 def test_a_frozen_disk_is_named_and_holds_up_no_append_or_metadata_change(large_disk, make_broker, tmp_path):
-    healthy, keys = tmp_path / "healthy", {"corelog_cores": 1, "corelog_log_dir_stall_timeout_ms": 2000, **ADMIN}
-    broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, **keys)
+    healthy = tmp_path / "healthy"
+    broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, **WATCHED)
     node, topic, hung_topic = start_with_a_topic_on_each_disk(broker, healthy)
     create = lambda name: node.ask(19, 5, Topics=[{"Name": name, "NumPartitions": 2, "ReplicationFactor": 1}])["Topics"][0]["ErrorCode"]
     with frozen(large_disk):

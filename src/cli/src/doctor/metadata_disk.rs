@@ -3,9 +3,10 @@
 use super::{Report, look};
 use corelog_config::Config;
 use corelog_ring::file::{File, OpenMode};
-use corelog_ring::{clock, fs, process};
+use corelog_ring::{clock, fs, process, runtime};
 use std::io;
 use std::path::Path;
+use std::sync::mpsc;
 use std::time::Duration;
 
 const WHAT: &str = "time to sync";
@@ -13,6 +14,7 @@ const SYNCS: usize = 20;
 const BLOCK_BYTES: usize = 4096;
 /// No further sync starts after this time.
 const TIME_MAX: Duration = Duration::from_secs(2);
+const HUNG_AFTER: Duration = Duration::from_secs(15);
 /// An idle hard disk meets this.
 const MEDIAN_MAX: Duration = Duration::from_millis(25);
 /// Half the default `controller.quorum.election.timeout.ms`: a vote must be synced within that.
@@ -22,7 +24,12 @@ const SLOWEST_MAX: Duration = Duration::from_millis(500);
 pub fn examine_metadata_disk(report: &mut Report, config: &Config) {
     let area = format!("metadata log in {}", config.metadata_log_dir.display());
     let path = look::there(&config.metadata_log_dir).join(format!(".corelog-sync-test-{}", process::id()));
-    match measure(&path) {
+    let ((sender, outcome), file) = (mpsc::channel(), path.clone());
+    drop(runtime::blocking(move || drop(sender.send(measure(&file)))));
+    let Ok(measured) = outcome.recv_timeout(HUNG_AFTER) else {
+        return report.broken(&area, WHAT, &format!("the disk has not responded for {HUNG_AFTER:?}"), "a working disk");
+    };
+    match measured {
         Ok(times) => judge(report, &area, times),
         Err(error) => report.note(&area, WHAT, &format!("not measured: cannot write {}: {error}", path.display()), ""),
     }

@@ -1,4 +1,4 @@
-//! The stalls of the running node. They are notes, so that the exit code does not depend on how busy the machine is.
+//! The stalls of the running node. All but a hung disk are notes, so that the exit code does not depend on how busy the machine is.
 
 use super::Report;
 use corelog_config::Config;
@@ -30,6 +30,9 @@ fn add_findings(report: &mut Report, answer: io::Result<String>) {
     let Ok(stalls) = answer.parse::<Value>() else {
         return report.note(AREA, COUNT, &format!("not checked: {answer}"), "");
     };
+    for dir in stalls["stalled_log_dirs"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        report.broken(AREA, dir, "its disk does not respond; see dmesg", "a working disk");
+    }
     report.note(AREA, COUNT, &format!("{} since the node started", stalls["count"]), "");
     for stall in stalls["longest"].as_array().into_iter().flatten() {
         let text = |key| stall.get(key).and_then(Value::as_str).unwrap_or("unknown");

@@ -57,15 +57,14 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         Phase::Stopping => "stopping",
     };
     let log_dirs = &node.shared().log_dirs;
-    let (mut failed, mut full, mut stalled, mut writable) = (Vec::new(), Vec::new(), Vec::new(), 0);
+    let (mut failed, mut full, mut writable) = (Vec::new(), Vec::new(), 0);
+    let stalled = node.shared().hung_dirs();
     for dir in log_dirs.dirs() {
         if dir.health().has_failed() {
             failed.push(dir.path().display().to_string());
         } else if dir.health().is_full() {
             full.push(dir.path().display().to_string());
-        } else if dir.health().is_stalled() {
-            stalled.push(dir.path().display().to_string());
-        } else {
+        } else if !dir.health().is_stalled() {
             writable += 1;
         }
     }

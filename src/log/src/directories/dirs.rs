@@ -212,7 +212,7 @@ impl LogDirs {
             None => {
                 let open = |at: &usize| !self.dirs[*at].is_cordoned();
                 // The metadata change waits until the log is created.
-                let cost = |at: &usize| (self.dirs[*at].health().is_stalled(), places.count_in(*at));
+                let cost = |at: &usize| (self.dirs[*at].health().is_hung(), places.count_in(*at));
                 let least = (0..self.dirs.len()).filter(online).filter(open).min_by_key(cost);
                 // Where all are cordoned the first has to do.
                 least.or_else(|| (0..self.dirs.len()).find(|at| online(at)))

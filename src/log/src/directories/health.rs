@@ -16,6 +16,7 @@ struct State {
     cared_for: AtomicBool,
     told: AtomicBool,
     stalled: AtomicBool,
+    unresponsive: AtomicBool,
     /// The writes that wait for the disk, in two groups. New ones join the current group while the other one drains.
     waiting: [AtomicUsize; 2],
     current_group: AtomicBool,
@@ -113,6 +114,16 @@ impl DirHealth {
     /// True while a write has waited for longer than `corelog.log.dir.stall.timeout.ms`.
     pub fn is_stalled(&self) -> bool {
         self.0.stalled.load(Ordering::Relaxed)
+    }
+
+    /// A probe of the disk has timed out, or has returned. Returns the previous value.
+    pub fn set_unresponsive(&self, is_unresponsive: bool) -> bool {
+        self.0.unresponsive.swap(is_unresponsive, Ordering::Relaxed)
+    }
+
+    /// True while a write or a probe hangs. Only a write makes replicas give way.
+    pub fn is_hung(&self) -> bool {
+        self.is_stalled() || self.0.unresponsive.load(Ordering::Relaxed)
     }
 
     /// There is space again.

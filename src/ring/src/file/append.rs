@@ -31,10 +31,10 @@ pub fn isolate_disks<'a>(dirs: impl Iterator<Item = &'a Path>, metadata_dir: &Pa
     }
     let device_of = |dir: &Path| Some(dir.metadata().ok()?.dev());
     let mut devices = dirs.filter_map(device_of);
-    let Some(first) = devices.next() else { return };
-    if devices.any(|other| other != first) {
+    let first = devices.next();
+    if devices.any(|other| Some(other) != first) {
         ARE_DISKS_ISOLATED.store(true, Ordering::Relaxed);
-    } else if let Some(own) = device_of(metadata_dir).filter(|it| *it != first) {
+    } else if let Some(own) = device_of(metadata_dir).filter(|it| Some(*it) != first) {
         METADATA_DEVICE.store(own, Ordering::Relaxed);
     }
 }

@@ -4,11 +4,12 @@
 use crate::file::BLOCK_BYTES;
 use bytes::Bytes;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use std::fs::File;
+use std::fs::{File, FileTimes};
 use std::io::{self, Write};
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::path::Path;
+use std::time::SystemTime;
 
 /// One write. The kernel splits it, and a network file system sends the pieces at once.
 pub const WRITE_BYTES: usize = 4 << 20;
@@ -92,6 +93,14 @@ pub fn read(file: &File, range: Range<u64>) -> io::Result<Bytes> {
         }
     }
     read_aligned(file, &range, 1)
+}
+
+/// Returns once the device has answered a read of the file, and its file system takes changes. Changes only the access time.
+pub fn probe(path: &Path) -> io::Result<()> {
+    let file = File::open(path)?;
+    set_direct(&file, true);
+    let read = read_aligned(&file, &(0..1), BLOCK_BYTES);
+    file.set_times(FileTimes::new().set_accessed(SystemTime::now())).and(read.map(drop))
 }
 
 fn read_aligned(file: &File, range: &Range<u64>, alignment: usize) -> io::Result<Bytes> {

@@ -64,6 +64,11 @@ impl Disk {
         Self { groups, is_awaited: false }
     }
 
+    /// Whether a job runs for `dir`, or for a directory inside it.
+    pub fn is_busy(dir: &Path) -> bool {
+        entries().any(|entry| entry.dir.starts_with(dir) && entry.groups.is_busy())
+    }
+
     /// If producers wait for the jobs of [`Self::run`], these get threads that background syncs cannot occupy.
     #[must_use]
     pub fn awaited(self, is_awaited: bool) -> Self {

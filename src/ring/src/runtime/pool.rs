@@ -11,7 +11,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -90,6 +90,12 @@ pub(super) fn join_control_group() {
 }
 
 impl Group {
+    fn is_busy(&self) -> bool {
+        let pools =
+            [&self.general, &self.appends, &self.awaited, &self.opens, &self.background, &self.reads, &self.deletions];
+        self.ring_calls.load(Relaxed) > 0 || pools.into_iter().map(Pool::lock).any(|state| state.idle < state.threads)
+    }
+
     pub fn current() -> &'static Self {
         static GROUPS: Groups = Groups::new();
         GROUPS.current()
@@ -99,6 +105,10 @@ impl Group {
 impl Groups {
     pub const fn new() -> Self {
         Self([const { OnceLock::new() }; GROUPS_MAX + 1])
+    }
+
+    pub fn is_busy(&self) -> bool {
+        self.0.iter().filter_map(OnceLock::get).any(|group| group.is_busy())
     }
 
     pub fn current(&self) -> &Group {

@@ -5,6 +5,7 @@ use super::probation::{self, Caller, Probation};
 use super::sasl_gate::SaslGate;
 use super::send;
 use crate::api::{self, Close, ConnectionInfo, Pace, Reply, ResponseHeader, Started, Timeline};
+use crate::partition::must_wait_for_backlog;
 use crate::shard::placement::affinity::CoreAffinity;
 use crate::shard::{Shard, ShardIndex};
 use bytes::Bytes;
@@ -293,7 +294,8 @@ impl Connection {
         }
         self.pending.push(InFlight { started, frame_len });
         self.charge_unsent(shard);
-        if self.info.holds_up.take() {
+        if self.info.holds_up.take() || must_wait_for_backlog(self.pending.frame_bytes(), shard.shared.log_dirs.dirs())
+        {
             self.pending.hold_up();
         }
         Ok(began)

@@ -172,6 +172,11 @@ impl Pending {
         count == 0 || (count < IN_FLIGHT_MAX && has_memory)
     }
 
+    /// The size of the requests that are not answered yet.
+    pub fn frame_bytes(&self) -> usize {
+        self.frame_bytes.get()
+    }
+
     /// The memory of responses that are ready and not yet sent.
     pub fn unsent_bytes(&self) -> usize {
         self.unsent_bytes.get()

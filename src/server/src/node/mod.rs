@@ -17,6 +17,7 @@ mod notify;
 mod probe;
 mod run;
 mod services;
+mod stalled_dirs;
 mod standalone;
 mod startup;
 mod stop;

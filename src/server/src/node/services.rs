@@ -58,6 +58,11 @@ impl NodeResources {
         };
         let log_dirs = LogDirs::new(opened.dirs, opened.offline)
             .map_err(|e| Failure(format!("cannot read the log directories: {e}")))?;
+        if config.settings.flag("corelog.log.dir.isolation.enable") {
+            // A controller without a broker answers /health on the thread that writes the metadata log.
+            let data_dirs = log_dirs.dirs().iter().filter(|_| config.role != Role::Controller);
+            corelog_ring::append::isolate_disks(data_dirs.map(|dir| dir.path()), &config.metadata_log_dir);
+        }
         let metadata_dir = opened.metadata_dir.map(Arc::new);
         Ok(Self { identity, log_dirs: Arc::new(log_dirs), controller: None, metadata_dir, audit, descriptors })
     }
@@ -86,9 +91,6 @@ impl Server {
     pub fn into_services(self, node: NodeResources) -> (Arc<SharedServices>, Held) {
         let Self { config, held, tls, outbound, sasl } = self;
         let NodeResources { identity, log_dirs, controller, metadata_dir, audit, descriptors } = node;
-        if config.settings.flag("corelog.log.dir.isolation.enable") {
-            corelog_ring::append::isolate_disks(log_dirs.dirs().iter().map(|dir| dir.path()), &config.metadata_log_dir);
-        }
         let service_budget = ServiceBudget::new(memory_limit(&config, BUDGET_KEY), descriptors, &services_on(&config));
         let slots = |configured: i32| Slots::new(usize::try_from(configured).unwrap_or(0));
         let request_memory = config.network.request_memory_bytes.unwrap_or_else(|| limits::part_of_memory(4));

@@ -54,7 +54,7 @@ async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     startup.listen(shard).await?;
     // Not in the background: it takes the turn of the metadata writer, which requests wait for.
     runtime::spawn(sweep_delegation_tokens(shard.clone())).detach();
-    runtime::spawn(super::member::report_stalled_dirs(shard.clone())).detach();
+    runtime::spawn(super::stalled_dirs::report_stalled_dirs(shard.clone())).detach();
     startup.announce_ready(shard);
     Ok(())
 }

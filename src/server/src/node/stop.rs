@@ -65,7 +65,8 @@ pub async fn finish(shard: &Rc<Shard>, clean_epoch: Option<i64>) {
 /// that the next start has to recover.
 fn finish_dirs(dirs: &LogDirs, clean: Option<i64>) -> Vec<String> {
     let mut unclean = Vec::new();
-    for dir in dirs.dirs() {
+    let (hung, working): (Vec<_>, Vec<_>) = dirs.dirs().iter().partition(|dir| dir.health().is_hung());
+    for dir in working.into_iter().chain(hung) {
         let finished = dir.write_checkpoints().and_then(|()| match clean.filter(|_| !dir.is_left_unclean()) {
             Some(epoch) => dir.write_clean_shutdown(epoch).map(|()| true),
             None => Ok(dir.has_clean_shutdown()),

@@ -1,12 +1,13 @@
 //! Back pressure per log directory.
 //!
 //! A batch keeps its whole frame in the receive budget until it is written, and all disks share that budget. So batches for a
-//! disk that is behind are copied out of their frames, and charged to the disk. Their producers are held back by the limits
-//! of their own connections, and idempotent ones are refused once the disk's share of the memory is full.
-//! If the disk has also stalled, all are.
+//! disk that is behind are copied out of their frames, and charged to the disk. From half of the disk's share of the memory on,
+//! connections with much in flight are not read. A full share refuses idempotent producers, which retry in order. The others
+//! would lose or reorder records, so they are refused only once the disk has stalled.
 
 use super::Partition;
 use bytes::Bytes;
+use corelog_log::directories::dir::LogDir;
 use corelog_log::directories::health::DirHealth;
 use corelog_ring::process::limits;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,6 +16,7 @@ use std::sync::atomic::Ordering::Relaxed;
 const UNCOPIED_BYTES_MAX: usize = 4 << 20;
 /// The backlogs of all log directories take one such part of the memory.
 const MEMORY_PARTS: usize = 8;
+const HELD_CONNECTION_BYTES: usize = 1 << 20;
 
 /// Counts in the backlog until the last slice of it is dropped.
 struct Charged {
@@ -36,16 +38,27 @@ impl Drop for Charged {
 
 impl Partition {
     /// Charges `records` to the log directory if that is behind. False if its backlog is full: they then stay in their frame.
-    /// `dirs` is the number of log directories. A single one has no other disk to protect.
+    /// A single directory has no other disk to protect.
     #[inline]
-    pub fn charge_backlog(&self, records: &mut Bytes, dirs: usize) -> bool {
-        if dirs < 2 || records.is_empty() {
+    pub fn charge_backlog(&self, records: &mut Bytes, dirs: &[LogDir]) -> bool {
+        if dirs.len() < 2 || records.is_empty() {
             return true;
         }
         let state = self.state.borrow();
         let dir = state.log.health();
-        !dir.has_waiting_writes() || charge(dir, records, limits::part_of_memory(MEMORY_PARTS * dirs))
+        !dir.has_waiting_writes() || charge(dir, records, share_of_each(dirs))
     }
+}
+
+/// Whether a connection with `bytes` of unanswered requests has to wait for their responses. Few to a healthy disk have that many.
+#[inline]
+pub fn must_wait_for_backlog(bytes: usize, dirs: &[LogDir]) -> bool {
+    bytes >= HELD_CONNECTION_BYTES
+        && dirs.iter().any(|dir| dir.health().backlog_bytes().load(Relaxed) >= share_of_each(dirs) / 2)
+}
+
+fn share_of_each(dirs: &[LogDir]) -> usize {
+    limits::part_of_memory(MEMORY_PARTS * dirs.len())
 }
 
 fn charge(dir: &DirHealth, records: &mut Bytes, bytes_max: usize) -> bool {

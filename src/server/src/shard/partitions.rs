@@ -51,9 +51,7 @@ impl Shard {
         {
             return refused;
         }
-        let has_room = partition.charge_backlog(&mut ask.records, self.shared.log_dirs.dirs().len());
-        // Only an idempotent producer retries in order. The others are refused once the disk has stalled.
-        if !has_room
+        if !partition.charge_backlog(&mut ask.records, self.shared.log_dirs.dirs())
             && (header.is_some_and(|header| header.has_producer())
                 || partition.with_log(|log| log.health().is_stalled()))
             && partition.leads().is_some()

@@ -17,6 +17,7 @@ use corelog_base::services::{ServiceBudget, ServiceHealth};
 use corelog_base::state_budget::StateBudget;
 use corelog_base::{BrokerId, Uuid};
 use corelog_config::{Config, TopicDefaults, dynamic};
+use corelog_log::directories::dir::LogDir;
 use corelog_log_dirs::tiered::is_tiered;
 use corelog_metadata::MetadataImage;
 use corelog_ring::isolation::Isolation;
@@ -83,7 +84,7 @@ pub struct SharedServices {
     /// A request of any core got NOT_CONTROLLER until its timeout, and the observer has not reconnected since.
     pub has_controller_refused: AtomicBool,
     /// The metadata log's own dir where it is none of the log dirs: held for its lock.
-    pub metadata_dir: Option<Arc<corelog_log::directories::dir::LogDir>>,
+    pub metadata_dir: Option<Arc<LogDir>>,
     /// The mailbox of this node's controller, if it has one.
     pub(crate) controller: Option<Sender<Job>>,
     /// So many files of logs may be open in the process; beyond, idle ones are closed.
@@ -129,6 +130,17 @@ pub struct SharedServices {
 }
 
 impl SharedServices {
+    /// The log directories, and that of the metadata log if it has its own.
+    pub fn all_dirs(&self) -> impl Iterator<Item = &LogDir> {
+        self.log_dirs.dirs().iter().chain(self.metadata_dir.as_deref())
+    }
+
+    /// The paths of those whose disk does not respond.
+    pub fn hung_dirs(&self) -> Vec<String> {
+        let hung = self.all_dirs().filter(|dir| dir.health().is_hung() && !dir.health().has_failed());
+        hung.map(|dir| dir.path().display().to_string()).collect()
+    }
+
     /// The topic-level defaults in force with `image`.
     pub fn topic_defaults(&self, image: &MetadataImage) -> Cow<'_, TopicDefaults> {
         let (own, all) = image.broker_configs(self.identity.node_id);

@@ -73,7 +73,18 @@ impl Shard {
         }
         let mut logs = Vec::with_capacity(partitions.len());
         let mut tries = RELEASE_TRIES;
+        let has_working_dir = self.shared.log_dirs.dirs().iter().any(|dir| !dir.health().is_hung());
         for partition in partitions {
+            if let Some(dir) = self
+                .shared
+                .log_dirs
+                .of_partition(&partition.name)
+                .filter(|dir| has_working_dir && dir.health().is_hung())
+            {
+                dir.leave_unclean();
+                partition.close(ErrorCode::NotLeaderOrFollower);
+                continue;
+            }
             partition.hold_writes(false);
             if let Err(e) = partition.clone().write_accepted().await {
                 disk_failed(self, &partition, &e);

@@ -73,7 +73,7 @@ fn dirs(dirs: &[DirFacts], out: &mut Text) {
     });
     let of_dir: [(&str, &str, fn(&DirFacts) -> u64); 4] = [
         ("corelog_log_dir_full", "1 if the log directory's disk is full, else 0.", |d| u64::from(d.full)),
-        ("corelog_log_dir_stalled", "1 if a write to the log directory hangs, else 0.", |d| u64::from(d.stalled)),
+        ("corelog_log_dir_stalled", "1 if the disk of the log directory hangs, else 0.", |d| u64::from(d.stalled)),
         ("corelog_log_dir_free_bytes", "Free space on the log directory's file system, in bytes.", |d| d.free_bytes),
         ("corelog_log_dir_total_bytes", "Size of the log directory's file system, in bytes.", |d| d.total_bytes),
     ];

@@ -188,7 +188,7 @@ fn dirs(log_dirs: &LogDirs) -> Vec<DirFacts> {
             path,
             failed,
             full: dir.health().is_full(),
-            stalled: dir.health().is_stalled(),
+            stalled: dir.health().is_hung(),
             free_bytes,
             total_bytes,
         }

@@ -6,20 +6,26 @@ use crate::shard::log_dir_moves::{is_cordoned, logs_in_dirs};
 use crate::shard::{LogInDir, ShardIndex};
 use corelog_base::ErrorCode;
 use corelog_base::local::join_all;
+use corelog_cluster::peer::before;
+use corelog_log::directories::dir::LogDir;
 use corelog_protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use corelog_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use corelog_ring::{fs, runtime};
+use corelog_ring::{clock, fs, runtime};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// metadata.version 4.3-IV0.
 const CORDONS_VERSION: i16 = 30;
 
 /// Which partitions are asked for; `None` is all.
 type Wanted = Option<HashMap<String, HashSet<i32>>>;
+
+const UNKNOWN_SPACE: (i64, i64) = (-1, -1);
+const SPACE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Result<DescribeLogDirsResponse, Close> {
@@ -34,16 +40,15 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
     let knows_cordons = shard.image().metadata_version() >= CORDONS_VERSION;
     let mut results = Vec::new();
     for path in &shard.shared.config.log_dirs {
-        let online = dirs.dirs().iter().any(|dir| dir.path() == path && !dir.health().has_failed());
-        let described = match online {
-            true => space_of(path).await.map(|space| DescribeLogDirsResult {
+        let described = match dirs.dirs().iter().find(|dir| dir.path() == path && !dir.health().has_failed()) {
+            Some(dir) => space_of(dir).await.map(|space| DescribeLogDirsResult {
                 is_cordoned: knows_cordons && is_cordoned(&shard.live(), path),
                 log_dir: shown(path),
                 total_bytes: space.0,
                 usable_bytes: space.1,
                 ..DescribeLogDirsResult::default()
             }),
-            false => Err(io::Error::other("the log directory is offline")),
+            None => Err(io::Error::other("the log directory is offline")),
         };
         results.push(described.unwrap_or_else(|_| DescribeLogDirsResult {
             error_code: ErrorCode::KafkaStorageError.code(),
@@ -75,9 +80,16 @@ fn wanted(request: &DescribeLogDirsRequest) -> Wanted {
 }
 
 /// Bytes in all and usable ones. A directory that has gone away, or is unreadable, is an error.
-async fn space_of(path: &Path) -> io::Result<(i64, i64)> {
-    let path: PathBuf = path.to_owned();
-    let (free, total) = runtime::Disk::of(&path).run_read(move || fs::free_and_total_bytes(&path)).await?;
+/// Those of a disk that does not respond are unknown.
+async fn space_of(dir: &LogDir) -> io::Result<(i64, i64)> {
+    if dir.health().is_hung() {
+        return Ok(UNKNOWN_SPACE);
+    }
+    let path: PathBuf = dir.path().to_owned();
+    let job = runtime::Disk::of(&path).awaited(true).run(move || fs::free_and_total_bytes(&path));
+    let Some((free, total)) = before(clock::mono().plus(SPACE_TIMEOUT), job).await.transpose()? else {
+        return Ok(UNKNOWN_SPACE);
+    };
     Ok((i64::try_from(total).unwrap_or(i64::MAX), i64::try_from(free).unwrap_or(i64::MAX)))
 }
 

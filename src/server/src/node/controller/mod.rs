@@ -6,6 +6,7 @@
 mod registration;
 
 use super::Failure;
+use super::stalled_dirs::report_stalled_dirs;
 use super::startup::{self, Startup};
 use crate::shard::cluster::controller_connection;
 use crate::shard::{Ending, Shard, take_controller_image};
@@ -76,6 +77,7 @@ impl Controller {
         startup.accept(shard).await?;
         // Without waiting for a leader: the other voters may be started only once this one is ready.
         if self.broker.is_none() {
+            runtime::spawn(report_stalled_dirs(shard.clone())).detach();
             startup.announce_ready(shard);
         }
         let registering = async {

@@ -3,8 +3,9 @@
 //! Time is counted in checks, so a pause of the whole process is no stall.
 
 use super::Member;
+use crate::node::stalled_dirs::{DiskProbes, Stall, set_stalled};
 use crate::shard::replication::has_session_expired;
-use crate::shard::{CONTROLLER, Shard, ShardIndex};
+use crate::shard::{CONTROLLER, ShardIndex};
 use corelog_base::{BrokerId, Offset};
 use corelog_log::directories::dir::LogDir;
 use corelog_metadata::{MetadataDelta, MetadataImage};
@@ -49,22 +50,6 @@ impl Withdrawal {
         self.good_checks = if is_writable { self.good_checks.saturating_add(1) } else { 0 };
         self.is_withdrawn = self.good_checks < self.hold;
         self.is_withdrawn != was_withdrawn
-    }
-}
-
-/// Counts the checks in a row that found no progress.
-#[derive(Clone, Copy, Debug, Default)]
-struct Stall(u32);
-
-impl Stall {
-    fn count(&mut self, has_progressed: bool) -> u32 {
-        self.0 = if has_progressed { 0 } else { self.0.saturating_add(1) };
-        self.0
-    }
-
-    /// An excused check without progress neither counts nor ends the stall.
-    fn count_unless(&mut self, is_excused: bool, has_progressed: bool) -> u32 {
-        if is_excused && !has_progressed { self.0 } else { self.count(has_progressed) }
     }
 }
 
@@ -119,7 +104,9 @@ pub async fn run(member: Rc<Member>, ports: Vec<u16>) {
         published: (Offset(-1), 0),
     };
     let _watchdog = start_watchdog(&watcher.member, interval, watcher.limit, ports);
+    let mut probes = DiskProbes::default();
     loop {
+        probes.check(&shard.shared, watcher.limit).await;
         watcher.check_dirs();
         watcher.check_broker();
         or(runtime::sleep(interval), shard.membership.log_dir_full.listen()).await;
@@ -210,30 +197,6 @@ impl Watcher {
         let is_current = member.committed.borrow().as_ref().is_none_or(|image| image.offset() <= published.0);
         let has_progressed = std::mem::replace(&mut self.published, published) != published;
         self.publisher.count(is_current || has_progressed) >= self.limit
-    }
-}
-
-fn set_stalled(dir: &LogDir, is_stalled: bool) {
-    match (dir.health().set_stalled(is_stalled), is_stalled) {
-        (false, true) => tracing::error!(
-            dir = %dir.path().display(),
-            "log dir is stalled: a write has not completed within corelog.log.dir.stall.timeout.ms"
-        ),
-        (true, false) => tracing::info!(dir = %dir.path().display(), "log dir completes writes again"),
-        _ => {}
-    }
-}
-
-/// A standalone node only reports a stalled directory, so it checks less often.
-pub async fn report_stalled_dirs(shard: Rc<Shard>) {
-    const CHECKS_PER_TIMEOUT: u32 = 2;
-    let timeout = Duration::from_millis(shard.shared.config.settings.number("corelog.log.dir.stall.timeout.ms"));
-    let mut dirs = Vec::from_iter(shard.shared.log_dirs.dirs().iter().map(|dir| (dir, Stall::default())));
-    while !shard.is_stopping() {
-        runtime::sleep(timeout / CHECKS_PER_TIMEOUT).await;
-        for (dir, stall) in &mut dirs {
-            set_stalled(dir, stall.count(dir.health().check_progress()) >= CHECKS_PER_TIMEOUT);
-        }
     }
 }
 

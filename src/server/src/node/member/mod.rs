@@ -17,8 +17,6 @@ mod repairs;
 mod session;
 mod shutdown;
 
-pub(super) use disks::report_stalled_dirs;
-
 use super::Failure;
 use super::startup::{self, Startup, unless_ending};
 use crate::shard::cluster::membership::{BrokerState, MembershipFacts};

@@ -19,6 +19,7 @@ use corelog_record::{BatchBuilder, Compression};
 use corelog_ring::runtime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 /// In a cluster a marker usually fails because a leader is moving, and readers wait until it is written.
 const MEMBER_RETRY_MS_MAX: i64 = 400;
@@ -123,15 +124,16 @@ pub fn end_transaction_in<T: Clone + Send + 'static>(
     }
     let calls = shares.into_iter().map(|(owner, share)| {
         shard.call(owner, move |shard| async move {
-            let begun: Vec<_> =
-                share.into_iter().map(|(slot, id)| (slot, end_transaction_at(&shard, end, id))).collect();
+            let begin =
+                |(slot, id)| (slot, id, (!is_stalled(&shard, &id)).then(|| end_transaction_at(&shard, end, id)));
+            let begun: Vec<_> = share.into_iter().map(begin).collect();
             let mut results = Vec::with_capacity(begun.len());
             // Followers can hold up a commit indefinitely. A marker that times out is written again, which is harmless.
             let deadline = shard.is_member().then(|| shard.now().mono.plus(coordination_timeout(&shard.shared)));
-            for (slot, ending) in begun {
-                let error = match deadline {
-                    Some(deadline) => within(deadline.since(shard.now().mono), ending).await,
-                    None => Some(ending.await),
+            for (slot, id, ending) in begun {
+                let error = match ending {
+                    Some(ending) => unless_stalled(&shard, &id, deadline.unwrap_or(Instant(u64::MAX)), ending).await,
+                    None => None,
                 };
                 results.push((slot, error.unwrap_or(ErrorCode::RequestTimedOut)));
             }
@@ -140,6 +142,28 @@ pub fn end_transaction_in<T: Clone + Send + 'static>(
     });
     let calls = join_all(calls.collect());
     async move { calls.await.into_iter().filter_map(Result::ok).flatten().collect() }
+}
+
+fn is_stalled(shard: &Shard, id: &TopicIdPartition) -> bool {
+    shard.partition(id).is_some_and(|it| it.with_log(|log| log.health().is_stalled()))
+}
+
+/// A coordinator has one request in flight to each broker, so a marker for a stalled disk would hold up all others.
+async fn unless_stalled<T>(
+    shard: &Shard,
+    id: &TopicIdPartition,
+    deadline: Instant,
+    write: impl Future<Output = T>,
+) -> Option<T> {
+    const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+    let mut write = std::pin::pin!(write);
+    loop {
+        let left = if is_stalled(shard, id) { Duration::ZERO } else { deadline.since(shard.now().mono) };
+        let outcome = within(left.min(CHECK_INTERVAL), &mut write).await;
+        if outcome.is_some() || left <= CHECK_INTERVAL {
+            return outcome;
+        }
+    }
 }
 
 /// On the owner: writes the marker to one partition. Offsets of groups have it through their coordinator.

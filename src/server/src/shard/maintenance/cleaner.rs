@@ -18,6 +18,7 @@ use corelog_cluster::peer::before;
 use corelog_cluster::replication::ReplicaFault;
 use corelog_log::cleaner::range::{Cleanable, cleanable};
 use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, RoundStep, Throttle};
+use corelog_log::directories::health::DirHealth;
 use corelog_log::removal::deleted::remove_after;
 use corelog_log::removal::replace::Replacement;
 use corelog_ring::process::limits;
@@ -168,7 +169,7 @@ async fn clean_logs(shard: Rc<Shard>, worker: usize) {
         shard.maintenance.cleaner.pending.set(false);
         let (dirtiest, look_again) = survey_all(&shard).await;
         let cleaned = match dirtiest {
-            Some((core, id)) => shard.call(core, move |owner| clean_unless_stalled(owner, id)).await.unwrap_or(false),
+            Some((core, id)) => shard.call(core, move |owner| clean_unless_hung(owner, id)).await.unwrap_or(false),
             None => false,
         };
         if !cleaned {
@@ -207,7 +208,7 @@ async fn survey(shard: Rc<Shard>) -> Survey {
         let first_segment = partition.first_segment();
         let has_work = if cleaner.is_uncleanable(&id) || retry_at.borrow().contains_key(&id) {
             true
-        } else if is_stalled(&partition) || !shard.replicas.leases.is_free(&id, Job::Compaction) {
+        } else if is_on_hung_disk(&partition) || !shard.replicas.leases.is_free(&id, Job::Compaction) {
             if shard.shared.replica_faults.get(&id) == Some(ReplicaFault::AwaitingReplica) {
                 warnings.set(
                     WarningKind::Compaction,
@@ -227,7 +228,9 @@ async fn survey(shard: Rc<Shard>) -> Survey {
                     survey.add(&partition, &range) || cause.is_some()
                 }
                 Err(error) => {
-                    if partition.first_segment() == first_segment && shard.replicas.leases.is_free(&id, Job::Compaction)
+                    if !is_on_hung_disk(&partition)
+                        && partition.first_segment() == first_segment
+                        && shard.replicas.leases.is_free(&id, Job::Compaction)
                     {
                         warnings.set(WarningKind::Compaction, id, &partition.name, CleanError::Read(error));
                         partition.suspect(partition.start_offset()..partition.written_offset());
@@ -273,7 +276,8 @@ async fn cleanable_range(shared: &SharedServices, partition: &Partition) -> io::
     let now = clock::now().wall;
     let by_time = config.min_compaction_lag_ms > 0 || config.max_compaction_lag_ms < i64::MAX;
     let mut found = if by_time {
-        partition.disk().run(move || cleanable(&state, &config, &FileTimes(dir), now)).await?
+        let job = partition.disk().run(move || cleanable(&state, &config, &FileTimes(dir), now));
+        unless_hung(&partition.with_log(|log| log.health().clone()), job).await.ok_or(io::ErrorKind::TimedOut)??
     } else {
         cleanable(&state, &config, &FileTimes(dir), now)?
     };
@@ -285,21 +289,27 @@ async fn cleanable_range(shared: &SharedServices, partition: &Partition) -> io::
     Ok(Some(found))
 }
 
-fn is_stalled(partition: &Partition) -> bool {
-    partition.with_log(|log| log.health().is_stalled())
+fn is_on_hung_disk(partition: &Partition) -> bool {
+    partition.with_log(|log| log.health().is_hung())
 }
 
-/// A round on a stalled disk goes on by itself, so that the other disks are cleaned meanwhile.
-async fn clean_unless_stalled(shard: Rc<Shard>, id: TopicIdPartition) -> bool {
+/// A round on a hung disk goes on by itself, so that the other disks are cleaned meanwhile.
+async fn clean_unless_hung(shard: Rc<Shard>, id: TopicIdPartition) -> bool {
     let Some(dir) = shard.partition(&id).map(|it| it.with_log(|log| log.health().clone())) else { return false };
     let mut round = runtime::spawn(clean(shard.clone(), id));
-    while !dir.is_stalled() {
-        if let Some(outcome) = before(shard.now().mono.plus(RETRY_AFTER_MIN), &mut round).await {
+    unless_hung(&dir, &mut round).await.unwrap_or_else(|| {
+        round.detach();
+        true
+    })
+}
+
+async fn unless_hung<T>(dir: &DirHealth, mut work: impl Future<Output = T> + Unpin) -> Option<T> {
+    loop {
+        let outcome = before(clock::mono().plus(RETRY_AFTER_MIN), &mut work).await;
+        if outcome.is_some() || dir.is_hung() {
             return outcome;
         }
     }
-    round.detach();
-    true
 }
 
 /// Runs one round over a log of this core. True where the next round may follow without a pause.
@@ -327,6 +337,7 @@ async fn clean(shard: Rc<Shard>, id: TopicIdPartition) -> bool {
         Err(CleanError::Read(e) | CleanError::Write(e)) if e.kind() == io::ErrorKind::NotFound && has_lost_first => {
             false
         }
+        Err(CleanError::Read(e)) if e.kind() == io::ErrorKind::TimedOut => false,
         Err(error) => {
             shard.maintenance.cleaner.round_failed(&shard, id, &error, begun);
             // The next log has its turn at once, unless this one would be chosen again.

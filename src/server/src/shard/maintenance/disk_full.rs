@@ -161,7 +161,9 @@ pub async fn hold_reserves(shard: Rc<Shard>) {
 /// Gives the reserves up: for a start or a stop on a full disk, and for who takes the directories over.
 pub async fn release_reserves(shared: &SharedServices) {
     let dirs = shared.log_dirs.clone();
-    let release = move || dirs.dirs().iter().try_for_each(|dir| reserve::release(dir.path()));
+    let release = move || {
+        dirs.dirs().iter().filter(|dir| !dir.health().is_hung()).try_for_each(|dir| reserve::release(dir.path()))
+    };
     let released: io::Result<()> = runtime::blocking(release).await;
     if let Err(e) = released {
         tracing::warn!(error = %e, "cannot remove the reserve file of a log dir");

@@ -140,7 +140,7 @@ impl Fetcher {
         let compaction = reported_compaction(&data);
         let mut records = if let Some(Records::Bytes(records)) = data.records { records } else { Bytes::new() };
         // A full backlog refuses nothing here: the partition is not fetched again before these are written.
-        partition.charge_backlog(&mut records, shard.shared.log_dirs.dirs().len());
+        partition.charge_backlog(&mut records, shard.shared.log_dirs.dirs());
         let leader = LeaderOffsets {
             high_watermark: Offset(data.high_watermark),
             log_start: Offset(data.log_start_offset),

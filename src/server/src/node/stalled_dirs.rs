@@ -1,0 +1,87 @@
+//! Notices disks that hang. Probes find those that no producer waits for: in a read, in background work or under the metadata log.
+//!
+//! Invariants: an idle disk gets no probe, and each disk has at most one. Time is counted in checks, so a pause of the whole
+//! process blames no disk.
+
+use crate::shard::{Shard, SharedServices};
+use corelog_config::meta_properties::META_PROPERTIES;
+use corelog_log::directories::dir::LogDir;
+use corelog_ring::fs::bulk;
+use corelog_ring::runtime::{self, Blocking, Disk};
+use futures_lite::future::poll_once;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// For each directory, its running probe and the checks that it has outlasted.
+#[derive(Default)]
+pub struct DiskProbes(Vec<Option<(Blocking<()>, u32)>>);
+
+impl DiskProbes {
+    /// `limit` checks make `corelog.log.dir.stall.timeout.ms`.
+    pub async fn check(&mut self, shared: &SharedServices, limit: u32) {
+        self.0.resize_with(shared.all_dirs().count(), || None);
+        for (dir, running) in shared.all_dirs().zip(&mut self.0) {
+            let Some((mut probe, checks)) = running.take() else {
+                *running = Disk::is_busy(dir.path()).then(|| (start_probe(dir), 1));
+                continue;
+            };
+            *running = poll_once(&mut probe).await.is_none().then_some((probe, checks.saturating_add(1)));
+            let (is_hung, path) = (running.is_some() && checks >= limit, dir.path().display());
+            match (dir.health().set_unresponsive(is_hung), is_hung) {
+                (false, true) => {
+                    tracing::error!(dir = %path, "the disk has not responded within corelog.log.dir.stall.timeout.ms")
+                }
+                (true, false) => tracing::info!(dir = %path, "the disk responds again"),
+                _ => {}
+            }
+        }
+    }
+}
+
+fn start_probe(dir: &LogDir) -> Blocking<()> {
+    let file = dir.path().join(META_PROPERTIES);
+    // An error is an answer too.
+    Disk::of(&file).awaited(true).run(move || drop(bulk::probe(&file)))
+}
+
+/// Counts the checks in a row that found no progress.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Stall(u32);
+
+impl Stall {
+    pub fn count(&mut self, has_progressed: bool) -> u32 {
+        self.0 = if has_progressed { 0 } else { self.0.saturating_add(1) };
+        self.0
+    }
+
+    /// An excused check without progress neither counts nor ends the stall.
+    pub fn count_unless(&mut self, is_excused: bool, has_progressed: bool) -> u32 {
+        if is_excused && !has_progressed { self.0 } else { self.count(has_progressed) }
+    }
+}
+
+pub fn set_stalled(dir: &LogDir, is_stalled: bool) {
+    match (dir.health().set_stalled(is_stalled), is_stalled) {
+        (false, true) => tracing::error!(
+            dir = %dir.path().display(),
+            "log dir is stalled: a write has not completed within corelog.log.dir.stall.timeout.ms"
+        ),
+        (true, false) => tracing::info!(dir = %dir.path().display(), "log dir completes writes again"),
+        _ => {}
+    }
+}
+
+/// A standalone node or a controller only reports a stalled directory, so it checks less often.
+pub async fn report_stalled_dirs(shard: Rc<Shard>) {
+    const CHECKS_PER_TIMEOUT: u32 = 2;
+    let timeout = Duration::from_millis(shard.shared.config.settings.number("corelog.log.dir.stall.timeout.ms"));
+    let mut dirs = Vec::from_iter(shard.shared.log_dirs.dirs().iter().map(|dir| (dir, Stall::default())));
+    let mut probes = DiskProbes::default();
+    while !shard.is_stopping() {
+        runtime::sleep(timeout / CHECKS_PER_TIMEOUT).await;
+        probes.check(&shard.shared, CHECKS_PER_TIMEOUT).await;
+        for (dir, stall) in &mut dirs {
+            set_stalled(dir, stall.count(dir.health().check_progress()) >= CHECKS_PER_TIMEOUT);
+        }
+    }
+}
