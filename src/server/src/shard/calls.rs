@@ -6,13 +6,18 @@
 use super::{Shard, ShardIndex};
 use corelog_base::IdMap;
 use corelog_base::local::{self, Receiver, join_all};
-use corelog_ring::runtime;
 use corelog_ring::stats::{job_name, step};
+use corelog_ring::{clock, runtime};
 use std::any::Any;
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
+
+/// A burst of jobs lets the core do other work after this time.
+const MAILBOX_SLICE: Duration = Duration::from_millis(2);
+const JOBS_PER_CLOCK_READ: usize = 4;
 
 /// What a mailbox carries: work to do on the shard that reads it.
 pub type Job = Box<dyn FnOnce(&Rc<Shard>) + Send>;
@@ -104,6 +109,16 @@ impl Shard {
     pub async fn serve_mailbox(self: Rc<Self>, mut mailbox: corelog_ring::mailbox::Receiver<Job>) {
         while let Some(job) = mailbox.recv().await {
             job(&self);
+            let mut slice_end = None;
+            for count in 1usize.. {
+                let Some(job) = mailbox.try_recv() else { break };
+                job(&self);
+                let now = count.is_multiple_of(JOBS_PER_CLOCK_READ).then(clock::mono);
+                if now.is_some_and(|now| now >= *slice_end.get_or_insert(now.plus(MAILBOX_SLICE))) {
+                    runtime::yield_now().await;
+                    break;
+                }
+            }
         }
     }
 }

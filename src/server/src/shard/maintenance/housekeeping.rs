@@ -131,6 +131,7 @@ pub(in crate::shard) async fn write_checkpoints(shard: &Shard, numbers: impl Int
 /// Forgets producers that have been silent for `producer.id.expiration.ms`, and silent client instances, for ever.
 pub async fn expire_producers(shard: Rc<Shard>) {
     const KEY: &str = "producer.id.expiration.check.interval.ms";
+    const PRODUCERS_PER_TURN: usize = 10_000;
     const DEFAULT_MS: u32 = 600_000;
     // Earlier releases ignored the key, so a file with an invalid value must still start.
     let given = shard.shared.config.settings.text(KEY).and_then(|text| text.trim().parse().ok()).filter(|ms| *ms > 0);
@@ -142,8 +143,16 @@ pub async fn expire_producers(shard: Rc<Shard>) {
         runtime::sleep(Duration::from_millis(interval_ms)).await;
         let now = shard.now();
         shard.telemetry.borrow_mut().expire(now.mono);
-        for partition in shard.open_partitions() {
-            partition.with_log(|log| log.expire_producers(now));
+        let mut visited = 0;
+        for id in Vec::from_iter(shard.open_partitions().into_iter().map(|partition| partition.id)) {
+            if let Some(partition) = shard.partition(&id) {
+                visited += 1 + partition.with_log(|log| log.producers().len());
+                partition.with_log(|log| log.expire_producers(now));
+            }
+            if visited >= PRODUCERS_PER_TURN {
+                visited = 0;
+                runtime::yield_now().await;
+            }
         }
     }
 }
