@@ -68,7 +68,7 @@ impl File {
     /// Lets go of the clean pages of a range; on a kernel worker, as it may wait for other cores.
     fn give_up_pages(&self, core: &Rc<Core>, range: Range<u64>) {
         let len = (range.end - range.start) as libc::off_t;
-        let evict = Request::File(self.fd(), FileCall::Evict { position: range.start, len });
+        let evict = Request::File(self.fd(), FileCall::Evict { position: range.start, len }, self.disk());
         let (core, owner) = (core.clone(), self.owner());
         let giving_up = async move { drop(core.run_on_worker(evict, Keep::Nothing, owner).await) };
         runtime::spawn(giving_up).detach();

@@ -4,7 +4,7 @@ use super::calls;
 use super::poller::Poller;
 use crate::cross_core::doorbell::Doorbell;
 use crate::reactor::{Core, FileCall, Outcome, Request, SocketCall};
-use crate::runtime;
+use crate::runtime::Disk;
 use corelog_base::Instant;
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -73,7 +73,7 @@ impl Driver {
             match next {
                 None => return count,
                 Some(Command::Start(id, Request::Socket(fd, call))) => self.start_on_socket(core, id, fd, call),
-                Some(Command::Start(id, Request::File(fd, call))) => self.start_on_file(core, id, fd, call),
+                Some(Command::Start(id, Request::File(fd, call, disk))) => self.start_on_file(core, id, fd, call, disk),
                 Some(Command::Cancel(id)) => self.end_waiting(core, id, Outcome::last(-libc::ECANCELED)),
                 Some(Command::CancelAll) => {
                     self.poller.borrow().waiting_ids().into_iter().for_each(|id| self.cancel(id))
@@ -102,9 +102,9 @@ impl Driver {
         }
     }
 
-    fn start_on_file(&self, core: &Core, id: u64, fd: RawFd, call: FileCall) {
+    fn start_on_file(&self, core: &Core, id: u64, fd: RawFd, call: FileCall, disk: Disk) {
         let (finish, doorbell) = (self.finish.clone(), core.doorbell.clone());
-        runtime::run_file_call(move || {
+        disk.run_file_call(move || {
             if finish.send((id, calls::perform(fd, call))).is_ok() {
                 doorbell.ring();
             }

@@ -339,7 +339,8 @@ impl File {
         if let Err(e) = super::fault::check(&self.0.path, super::fault::Op::Ring) {
             return (-e.raw_os_error().unwrap_or(libc::EIO), keep);
         }
-        core.run_on_worker(Request::File(self.fd(), call), keep, self.owner()).await
+        let _counted = self.disk().count_call();
+        core.run_on_worker(Request::File(self.fd(), call, self.disk()), keep, self.owner()).await
     }
 }
 

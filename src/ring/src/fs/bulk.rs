@@ -97,6 +97,9 @@ pub fn read(file: &File, range: Range<u64>) -> io::Result<Bytes> {
 
 /// Returns once the device has answered a read of the file, and its file system takes changes. Changes only the access time.
 pub fn probe(path: &Path) -> io::Result<()> {
+    if crate::sim::is_active() {
+        return Ok(());
+    }
     let file = File::open(path)?;
     set_direct(&file, true);
     let read = read_aligned(&file, &(0..1), BLOCK_BYTES);

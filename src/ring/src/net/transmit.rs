@@ -219,6 +219,7 @@ impl Stream {
             let from_file = Request::File(
                 file.fd(),
                 FileCall::Splice { position: Some(position as i64), to: write_end, len: chunk },
+                file.disk(),
             );
             let owner = Owner::socket(pipe.clone());
             let into_pipe = core.run_on_worker(from_file, Keep::File(file.clone()), owner).await.0;
@@ -235,6 +236,7 @@ impl Stream {
                 let to_socket = Request::File(
                     read_end,
                     FileCall::Splice { position: None, to: self.socket().fd(), len: in_pipe as u32 },
+                    Default::default(),
                 );
                 let keep = Keep::Pipe(pipe.clone());
                 let result = core.run_on_worker(to_socket, keep, Owner::socket(self.socket().clone())).await.0;

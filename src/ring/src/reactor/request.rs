@@ -1,6 +1,7 @@
 //! The operations that a driver performs. Descriptors and pointers stay valid until the last outcome is delivered: the
 //! operation's slot owns what they refer to (see `op`).
 
+use crate::runtime::Disk;
 use std::os::fd::RawFd;
 
 /// An operation on a descriptor.
@@ -9,7 +10,7 @@ pub(crate) enum Request {
     /// Waits for readiness, and can be cancelled.
     Socket(RawFd, SocketCall),
     /// May block, so it needs a thread of the kernel or of ours.
-    File(RawFd, FileCall),
+    File(RawFd, FileCall, Disk),
 }
 
 #[derive(Clone, Copy)]

@@ -120,6 +120,18 @@ impl Disk {
         run_on(&self.group().deletions, job)
     }
 
+    /// For the epoll backend.
+    pub(crate) fn run_file_call(self, call: impl FnOnce() + Send + 'static) {
+        self.group().files.submit(Box::new(call));
+    }
+
+    /// The disk is busy until the result is dropped.
+    pub(crate) fn count_call(self) -> RingPermit {
+        let calls = &self.groups.map_or_else(Group::current, Groups::current).file_calls;
+        calls.fetch_add(1, Relaxed);
+        RingPermit(calls)
+    }
+
     /// `None` if the disk already has its share of the ring's workers.
     pub(crate) fn ring_permit(self) -> Option<RingPermit> {
         let calls = &self.groups.map_or_else(Group::current, Groups::current).ring_calls;

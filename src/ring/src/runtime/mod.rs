@@ -29,11 +29,6 @@ pub use threads::{Cores, block_on_test, block_on_test_with, run_auxiliary, run_c
 #[cfg(any(test, feature = "test-support"))]
 pub use threads::{on_each_backend, on_each_backend_with};
 
-/// Runs a file call of the epoll backend on the blocking pool.
-pub(crate) fn run_file_call(call: impl FnOnce() + Send + 'static) {
-    pool::run_file_call(call);
-}
-
 /// Completes after `d`.
 pub fn sleep(d: Duration) -> Sleep {
     sleep_until(super::clock::mono().plus(d))

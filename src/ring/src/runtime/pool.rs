@@ -60,10 +60,12 @@ pub(super) struct Group {
     /// For consumers that wait for a disk.
     pub reads: Pool,
     /// For the file calls of the epoll backend.
-    files: Pool,
+    pub files: Pool,
     pub deletions: Pool,
     /// The syncs and reads that are in the shards' rings.
     pub ring_calls: AtomicUsize,
+    /// All file calls that the shards have handed to their backend.
+    pub file_calls: AtomicUsize,
 }
 
 /// The pools of all groups: of one [`super::Disk`], or of the process.
@@ -93,7 +95,7 @@ impl Group {
     fn is_busy(&self) -> bool {
         let pools =
             [&self.general, &self.appends, &self.awaited, &self.opens, &self.background, &self.reads, &self.deletions];
-        self.ring_calls.load(Relaxed) > 0 || pools.into_iter().map(Pool::lock).any(|state| state.idle < state.threads)
+        self.file_calls.load(Relaxed) > 0 || pools.into_iter().map(Pool::lock).any(|state| state.idle < state.threads)
     }
 
     pub fn current() -> &'static Self {
@@ -131,6 +133,7 @@ impl Groups {
                 files: Pool::new(THREADS_MAX),
                 deletions: Pool { gives_way: true, ..Pool::new(1) },
                 ring_calls: AtomicUsize::new(0),
+                file_calls: AtomicUsize::new(0),
             })
         })
     }
@@ -220,11 +223,6 @@ impl Pool {
             }
         }
     }
-}
-
-/// Runs a file call of the epoll backend.
-pub(super) fn run_file_call(call: impl FnOnce() + Send + 'static) {
-    Group::current().files.submit(Box::new(call));
 }
 
 enum Outcome<T> {

@@ -28,7 +28,7 @@ pub(super) const OPERATIONS: [(u8, &str); 12] = [
 pub(super) fn of(request: Request) -> Entry {
     match request {
         Request::Socket(fd, call) => of_socket(Fd(fd), call),
-        Request::File(fd, call) => of_file(Fd(fd), call),
+        Request::File(fd, call, _) => of_file(Fd(fd), call),
     }
 }
 

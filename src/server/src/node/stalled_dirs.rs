@@ -3,10 +3,9 @@
 //! Invariants: an idle disk gets no probe, and each disk has at most one. Time is counted in checks, so a pause of the whole
 //! process blames no disk.
 
+use crate::shard::hung_disks::start_probe;
 use crate::shard::{Shard, SharedServices};
-use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_log::directories::dir::LogDir;
-use corelog_ring::fs::bulk;
 use corelog_ring::runtime::{self, Blocking, Disk};
 use futures_lite::future::poll_once;
 use std::rc::Rc;
@@ -36,12 +35,6 @@ impl DiskProbes {
             }
         }
     }
-}
-
-fn start_probe(dir: &LogDir) -> Blocking<()> {
-    let file = dir.path().join(META_PROPERTIES);
-    // An error is an answer too.
-    Disk::of(&file).awaited(true).run(move || drop(bulk::probe(&file)))
 }
 
 /// Counts the checks in a row that found no progress.

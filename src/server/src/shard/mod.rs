@@ -17,6 +17,7 @@ pub mod coordination;
 mod failure;
 pub mod fetch_session;
 pub mod fetch_watch;
+pub mod hung_disks;
 mod image;
 mod leader_client;
 mod listener_stats;

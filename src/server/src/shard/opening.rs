@@ -151,7 +151,12 @@ pub(super) async fn reopen_logs(shard: Rc<Shard>) -> bool {
         }
     }
     shard.coordinators.follow_leadership(&shard);
-    !shard.maintenance.full_disks.has_waiting()
+    // Those of a hung disk must not keep another one full.
+    let is_busy = |id: &TopicIdPartition| {
+        let name = image.topic_by_id(&id.topic_id).map(|topic| TopicPartition::new(topic.name.clone(), id.partition));
+        name.is_some_and(|name| shard.shared.busy_names.contains(&name))
+    };
+    shard.maintenance.full_disks.are_all_waiting(is_busy)
 }
 
 /// With each the settings of its topic, resolved once per topic: the partitions of one stand together.

@@ -6,6 +6,7 @@
 
 use super::cleaner::wake_cleaner;
 use crate::partition::Partition;
+use crate::shard::hung_disks::unless_hung;
 use crate::shard::{Shard, call_all};
 use corelog_base::{TimestampMs, TopicIdPartition, Uuid};
 use corelog_config::meta_properties::META_PROPERTIES;
@@ -105,7 +106,7 @@ pub async fn stage_backup(shard: &Rc<Shard>, id: Uuid) -> Result<TimestampMs, Ba
 /// `None` if another attempt is needed.
 async fn try_stage(shard: &Rc<Shard>, id: Uuid) -> Result<Option<TimestampMs>, BackupError> {
     let offline: usize = ask_each_core(shard, |core| core.offline_partitions()).await?.iter().sum();
-    if offline > 0 || !shard.shared.log_dirs.are_all_online() {
+    if offline > 0 || !shard.shared.log_dirs.are_all_online() || !shard.shared.hung_dirs().is_empty() {
         return Err(BackupError::Offline);
     }
     // Whatever the first step returns, the second must run: it resumes the writes.
@@ -116,7 +117,9 @@ async fn try_stage(shard: &Rc<Shard>, id: Uuid) -> Result<Option<TimestampMs>, B
     let logs: Arc<[Captured]> = captured.into_iter().flatten().collect();
     for dir in all_dirs(&shard.shared.config) {
         let (path, logs, has_metadata) = (dir.clone(), logs.clone(), dir == shard.shared.config.metadata_log_dir);
-        match runtime::Disk::of(&dir).run_open(move || stage(&path, id, &logs, has_metadata)).await {
+        let health = shard.shared.all_dirs().find(|it| it.path() == dir).map(|it| it.health().clone());
+        let job = runtime::Disk::of(&dir).run_open(move || stage(&path, id, &logs, has_metadata));
+        match unless_hung(&health.unwrap_or_default(), job).await.ok_or(BackupError::Offline)? {
             Ok(()) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(BackupError::HardLinks(dir, error)),

@@ -10,15 +10,14 @@ use super::retention::{delete_old_of, ids_where};
 use super::tombstones::{must_hold, plan_hold};
 use crate::partition::{Partition, Verdict};
 use crate::shard::failure::disk_failed;
+use crate::shard::hung_disks::unless_hung;
 use crate::shard::replicas::{Job, Lease, WarningKind};
 use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices, call_all};
 use corelog_base::local::Event;
 use corelog_base::{Instant, Offset, TimestampMs, TopicIdPartition, TopicPartition};
-use corelog_cluster::peer::before;
 use corelog_cluster::replication::ReplicaFault;
 use corelog_log::cleaner::range::{Cleanable, cleanable};
 use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, RoundStep, Throttle};
-use corelog_log::directories::health::DirHealth;
 use corelog_log::removal::deleted::remove_after;
 use corelog_log::removal::replace::Replacement;
 use corelog_ring::process::limits;
@@ -301,15 +300,6 @@ async fn clean_unless_hung(shard: Rc<Shard>, id: TopicIdPartition) -> bool {
         round.detach();
         true
     })
-}
-
-async fn unless_hung<T>(dir: &DirHealth, mut work: impl Future<Output = T> + Unpin) -> Option<T> {
-    loop {
-        let outcome = before(clock::mono().plus(RETRY_AFTER_MIN), &mut work).await;
-        if outcome.is_some() || dir.is_hung() {
-            return outcome;
-        }
-    }
 }
 
 /// Runs one round over a log of this core. True where the next round may follow without a pause.

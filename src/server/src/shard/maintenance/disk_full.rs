@@ -35,9 +35,9 @@ impl FullDisks {
         self.waiting.take()
     }
 
-    /// Whether a partition waits.
-    pub(in crate::shard) fn has_waiting(&self) -> bool {
-        !self.waiting.borrow().is_empty()
+    /// Whether `holds` for every partition that waits.
+    pub(in crate::shard) fn are_all_waiting(&self, holds: impl Fn(&TopicIdPartition) -> bool) -> bool {
+        self.waiting.borrow().iter().all(holds)
     }
 
     /// The partition was opened or removed.

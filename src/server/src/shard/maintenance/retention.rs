@@ -102,9 +102,10 @@ async fn shorten_compacted_until(shard: &Rc<Shard>, passes: &Passes, next: Insta
     }
 }
 
-/// Deletes old segments of this core's logs.
+/// Deletes old segments of this core's logs, except on disks that hang.
 pub(in crate::shard) async fn delete_all_old(shard: Rc<Shard>) {
-    let ids = shard.replicas.open().keys().copied().collect();
+    let working = shard.open_partitions().into_iter().filter(|it| !it.with_log(|log| log.health().is_hung()));
+    let ids = working.map(|it| it.id).collect();
     delete_old_of(&shard, ids).await;
 }
 

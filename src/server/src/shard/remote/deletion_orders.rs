@@ -2,18 +2,24 @@
 //! storage, or an operator has said so. That the metadata lacks a topic is no evidence, because it may have been restored
 //! from an older copy.
 
-use super::online_dirs;
+use super::working_dirs;
 use crate::shard::Shard;
+use crate::shard::hung_disks::unless_hung;
 use corelog_base::Uuid;
+use corelog_cluster::peer::before;
 use corelog_log::removal::disk;
 use corelog_log_dirs::tiered::{deletion_order_path, is_tiered, read_deletion_orders, write_deletion_orders};
 use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
-use corelog_ring::runtime;
+use corelog_ring::runtime::Disk;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// An order outlasts its topic's segments by so many scans, for the uploads that were under way.
 const IDLE_SCANS_MAX: u32 = 20;
+
+/// A metadata change waits for the write.
+const WRITE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// On the first core.
 #[derive(Default)]
@@ -52,11 +58,15 @@ impl DeletionOrders {
         if ids.is_empty() {
             return;
         }
-        let dirs = online_dirs(shard);
-        let write = move || (dirs.iter().any(|dir| write_deletion_orders(dir, &ids).is_ok()), ids);
-        if let (false, ids) = runtime::blocking(write).await {
-            self.unsaved.borrow_mut().extend(ids.into_iter().filter(|id| self.contains(id)));
+        let last_start = shard.now().mono.plus(2 * WRITE_WAIT_MAX);
+        for dir in working_dirs(shard).take_while(|_| shard.now().mono < last_start) {
+            let (path, ids) = (dir.path().to_owned(), ids.clone());
+            let write = Disk::of(&path).run_open(move || write_deletion_orders(&path, &ids));
+            if let Some(Ok(())) = before(shard.now().mono.plus(WRITE_WAIT_MAX), write).await {
+                return;
+            }
         }
+        self.unsaved.borrow_mut().extend(ids.into_iter().filter(|id| self.contains(id)));
     }
 
     /// Once per scan. `unused` are the topics that have segments, and are unknown or not tiered. Orders expire only while that
@@ -64,24 +74,27 @@ impl DeletionOrders {
     pub(super) async fn refresh(&self, shard: &Shard, unused: &BTreeSet<Uuid>, is_complete: bool) {
         self.save(shard).await;
         if !self.is_loaded.replace(true) || unused.iter().any(|id| !self.contains(id)) {
-            let dirs = online_dirs(shard);
-            let read =
-                move || Vec::from_iter(dirs.iter().flat_map(|dir| read_deletion_orders(dir).unwrap_or_default()));
-            for id in runtime::blocking(read).await {
-                self.idle_scans.borrow_mut().entry(id).or_default();
+            for dir in working_dirs(shard) {
+                let path = dir.path().to_owned();
+                let read = Disk::of(&path).run(move || read_deletion_orders(&path).unwrap_or_default());
+                for id in unless_hung(dir.health(), read).await.unwrap_or_default() {
+                    self.idle_scans.borrow_mut().entry(id).or_default();
+                }
             }
         }
         let mut expired = Vec::new();
         self.idle_scans.borrow_mut().retain(|id, scans| {
             *scans = if is_complete && !unused.contains(id) { *scans + 1 } else { 0 };
             if *scans == IDLE_SCANS_MAX {
-                expired.extend(online_dirs(shard).iter().map(|dir| deletion_order_path(dir, *id)));
+                expired.push(*id);
             }
             *scans < IDLE_SCANS_MAX
         });
-        if !expired.is_empty() {
+        for dir in working_dirs(shard).filter(|_| !expired.is_empty()) {
+            let paths = Vec::from_iter(expired.iter().map(|id| deletion_order_path(dir.path(), *id)));
             // A file that stays expires again after the next start.
-            runtime::blocking(move || expired.iter().for_each(|path| _ = disk::delete_auxiliary(path))).await;
+            let delete = move || paths.iter().for_each(|path| _ = disk::delete_auxiliary(path));
+            unless_hung(dir.health(), Disk::of(dir.path()).run(delete)).await;
         }
     }
 }

@@ -2,8 +2,9 @@
 //!
 //! Nothing polls the topic in between: it is read before each scan, before an upload, and after each write.
 
-use super::{RemoteLogs, online_dirs};
+use super::{RemoteLogs, working_dirs};
 use crate::partition::{EARLIEST, LATEST};
+use crate::shard::hung_disks::unless_hung;
 use crate::shard::leader_client::{LeaderClient, RequestError};
 use crate::shard::{CONTROLLER, Shard};
 use bytes::Bytes;
@@ -195,7 +196,7 @@ impl Metadata {
 
     /// In the first log directory that works.
     fn snapshot_path(&self) -> Option<PathBuf> {
-        Some(online_dirs(&self.shard).first()?.join(SNAPSHOT_FILE))
+        Some(working_dirs(&self.shard).next()?.path().join(SNAPSHOT_FILE))
     }
 
     async fn load_snapshot(&self) {
@@ -223,7 +224,9 @@ impl Metadata {
     /// Saves the index if the next start would otherwise have much to read.
     pub(super) async fn save_when_due(&self) {
         let due_after = UNSAVED_RECORDS_MIN.max(self.logs.index().segment_count() / UNSAVED_PART);
-        let Some(path) = self.snapshot_path().filter(|_| self.shard.remote.unsaved_records.get() >= due_after) else {
+        let Some(dir) =
+            working_dirs(&self.shard).next().filter(|_| self.shard.remote.unsaved_records.get() >= due_after)
+        else {
             return;
         };
         self.shard.remote.unsaved_records.set(0);
@@ -233,7 +236,9 @@ impl Metadata {
             logs.index().encode()
         });
         let bytes = encode.await;
-        if let Err(error) = runtime::blocking(move || fs::write_atomic(&path, &bytes)).await {
+        let path = dir.path().join(SNAPSHOT_FILE);
+        let write = runtime::Disk::of(&path).run(move || fs::write_atomic(&path, &bytes));
+        if let Some(Err(error)) = unless_hung(dir.health(), write).await {
             tracing::warn!(%error, "cannot write {SNAPSHOT_FILE}; the next start reads more of {TOPIC}");
         }
     }

@@ -38,6 +38,7 @@ use corelog_base::{ErrorCode, Offset, TopicIdPartition};
 use corelog_cluster::replication::ReplicaFault;
 use corelog_config::ConfigError;
 use corelog_log::Log;
+use corelog_log::directories::dir::LogDir;
 use corelog_remote_log::{Lineage, RemoteIndex};
 use corelog_remote_storage::{RemoteStorage, StorageConfig, StorageError};
 use std::cell::{Cell, RefCell};
@@ -107,6 +108,10 @@ pub async fn open_store(shard: &Shard) -> Result<(), ConfigError> {
     let logs = RemoteLogs { storage, ownership, index, status, unreadable, gaps, copy_quota, fetch_quota, read_bytes };
     shard.shared.remote_logs.get_or_init(|| Arc::new(logs));
     Ok(())
+}
+
+fn working_dirs(shard: &Shard) -> impl Iterator<Item = &LogDir> {
+    shard.shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed() && !dir.health().is_hung())
 }
 
 fn online_dirs(shard: &Shard) -> Vec<PathBuf> {

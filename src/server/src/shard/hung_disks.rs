@@ -1,0 +1,35 @@
+//! Waits that end when a disk hangs, for work that also serves other disks.
+
+use corelog_cluster::peer::before;
+use corelog_config::meta_properties::META_PROPERTIES;
+use corelog_log::directories::dir::LogDir;
+use corelog_log::directories::health::DirHealth;
+use corelog_ring::clock;
+use corelog_ring::fs::bulk;
+use corelog_ring::runtime::{Blocking, Disk};
+use std::time::Duration;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Well below the stall timeout, because the caller may hold up the metadata.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// `None` once the disk is known to hang.
+pub async fn unless_hung<T>(dir: &DirHealth, mut work: impl Future<Output = T> + Unpin) -> Option<T> {
+    loop {
+        let outcome = before(clock::mono().plus(CHECK_INTERVAL), &mut work).await;
+        if outcome.is_some() || dir.is_hung() {
+            return outcome;
+        }
+    }
+}
+
+/// Completes when the disk has answered, also with an error.
+pub fn start_probe(dir: &LogDir) -> Blocking<()> {
+    let file = dir.path().join(META_PROPERTIES);
+    Disk::of(&file).awaited(true).run(move || drop(bulk::probe(&file)))
+}
+
+/// Also finds an idle disk that hangs, which nothing has noticed yet.
+pub async fn responds(dir: &LogDir) -> bool {
+    !dir.health().is_hung() && before(clock::mono().plus(PROBE_TIMEOUT), start_probe(dir)).await.is_some()
+}
