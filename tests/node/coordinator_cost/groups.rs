@@ -149,6 +149,8 @@ pub fn consumer_topics(n: i32) -> Vec<Cost> {
     d.requests("assignor", Linear, [consumer(0, first, None)]);
     assert!(epoch(&d) > first);
     d.requests("heartbeat with a pattern", Constant, [consumer(0, epoch(&d), None)]);
+    d.requests("join that adds no topic", Constant, [consumer(1, 0, Some("t.*".into()))]);
+    d.requests("leave that removes no topic", Constant, [consumer(1, -1, None)]);
     d.costs
 }
 

@@ -10,8 +10,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Beyond this many buckets, new clients of a default quota share one.
+/// Beyond this many buckets, new clients of a default quota share one per user.
 pub(super) const BUCKETS_MAX: usize = 50_000;
+/// Room for those shared buckets. Beyond it, new users share one too.
+pub(super) const OVERFLOW_BUCKETS_MAX: usize = 10_000;
 /// Longer names are cut and end in a hash: a client id may have 32 KiB.
 pub(super) const NAME_BYTES_MAX: usize = 200;
 /// An idle bucket without connections is kept this long, for its metrics.
@@ -145,8 +147,11 @@ impl QuotaRegistry {
             ..client.clone()
         };
         if state.buckets.len() >= BUCKETS_MAX && owner != *rule && !state.buckets.contains_key(&owner) {
-            state.overflows += 1;
-            owner = rule.clone();
+            let of_user = Entity { user: owner.user.clone(), ..rule.clone() };
+            let fits = state.buckets.len() < BUCKETS_MAX + OVERFLOW_BUCKETS_MAX || state.buckets.contains_key(&of_user);
+            let fallback = if fits { of_user } else { rule.clone() };
+            state.overflows += u64::from(fallback != owner);
+            owner = fallback;
         }
         let is_mutation = rule.quota_type == QuotaType::ControllerMutation;
         let window = if is_mutation { self.controller_window } else { self.window };

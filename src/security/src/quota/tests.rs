@@ -2,7 +2,7 @@
 
 use super::QuotaType::{ControllerMutation, Fetch, Produce, Request};
 use super::bucket::DEBT_MAX;
-use super::registry::{BUCKETS_MAX, EXPIRY, NAME_BYTES_MAX};
+use super::registry::{BUCKETS_MAX, EXPIRY, NAME_BYTES_MAX, OVERFLOW_BUCKETS_MAX};
 use super::*;
 use corelog_base::Instant;
 use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -212,4 +212,16 @@ fn long_names_are_cut_and_stay_distinct() {
     let buckets = registry.usage(10, START).buckets;
     assert_eq!(buckets.len(), 2);
     assert!(buckets.iter().all(|bucket| bucket.names[1].len() <= NAME_BYTES_MAX + 17));
+}
+
+#[test]
+fn overflow_buckets_are_per_user_and_bounded() {
+    let registry = registry(Produce, &[("user,client-id", 1.0)]);
+    let bucket = |user: &str, client_id: &str| producer(&registry, user, client_id).unwrap();
+    (0..BUCKETS_MAX).for_each(|n| drop(bucket("alice", &n.to_string())));
+    let bob = bucket("bob", "a");
+    assert!(!Arc::ptr_eq(&bob, &bucket("alice", "a")));
+    (0..OVERFLOW_BUCKETS_MAX + 20).for_each(|n| drop(bucket(&n.to_string(), "a")));
+    assert!(Arc::ptr_eq(&bob, &bucket("bob", "b")));
+    assert_eq!(registry.usage(0, START).bucket_count, BUCKETS_MAX + OVERFLOW_BUCKETS_MAX + 1);
 }

@@ -180,8 +180,12 @@ impl Plan {
     /// Compares the group's topics with those that are; a difference raises the group's epoch.
     fn look_at_topics(&mut self, ground: &mut Ground, before: &ConsumerMember, bump: bool) {
         let group = ground.group;
-        let subscriptions = group.subscriptions_with(before, &self.member);
-        let hash = ground.hashes.of_group(subscriptions.topics.keys(), ground.image);
+        let hash = if !group.is_refresh_due(ground.now) && group.keeps_topics_with(before, &self.member) {
+            group.epoch.hash
+        } else {
+            let subscriptions = group.subscriptions_with(before, &self.member);
+            ground.hashes.of_group(subscriptions.topics.keys(), ground.image)
+        };
         if bump || hash != group.epoch.hash {
             self.epoch = self.epoch.saturating_add(1);
             self.entries.push(Entry::Epoch(Some(GroupEpoch { epoch: self.epoch, hash })));
@@ -269,7 +273,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn is_refresh_due(&self, now: Now) -> bool {
+    pub(super) fn is_refresh_due(&self, now: Now) -> bool {
         self.refresh.is_none_or(|refresh| refresh.is_over(now, self.epoch.epoch))
     }
 

@@ -62,8 +62,14 @@ impl Groups {
         let mut entries: Vec<Entry> = members.iter().flat_map(|member| end_of(&member.id)).collect();
         let regexes = group.regexes_without(&members);
         entries.extend(regexes.iter().map(|regex| Entry::Regex(regex.clone(), None)));
-        let topics = group.topics_without(members.iter().map(|member| &**member), &regexes);
-        let hash = self.hashes.of_group(topics.keys(), &self.image);
+        let keeps_topics = regexes.is_empty()
+            && members.iter().flat_map(|it| it.topics.iter()).all(|topic| group.keeps_topic(topic, members.len()));
+        let hash = if keeps_topics && !group.is_refresh_due(step.now) {
+            group.epoch.hash
+        } else {
+            let topics = group.topics_without(members.iter().map(|member| &**member), &regexes);
+            self.hashes.of_group(topics.keys(), &self.image)
+        };
         let epoch = group.epoch.epoch.saturating_add(1);
         entries.push(Entry::Epoch(Some(GroupEpoch { epoch, hash })));
         if group.members.len() == members.len() {

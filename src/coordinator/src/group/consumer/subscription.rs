@@ -100,6 +100,19 @@ impl ConsumerGroup {
         self.patterns.len() + usize::from(added) - usize::from(removed)
     }
 
+    /// True if the group's set of topics is sure to stay the same when `new` replaces `old`.
+    pub fn keeps_topics_with(&self, old: &ConsumerMember, new: &ConsumerMember) -> bool {
+        let drops_pattern = old.regex != new.regex && old.regex().is_some_and(|it| self.patterns.get(it) == Some(&1));
+        !drops_pattern
+            && new.topics.difference(&old.topics).all(|topic| self.subscribed.contains_key(topic))
+            && old.topics.difference(&new.topics).all(|topic| self.keeps_topic(topic, 1))
+    }
+
+    /// Whether `topic` stays subscribed when `leaving` members no longer name it.
+    pub fn keeps_topic(&self, topic: &str, leaving: usize) -> bool {
+        self.subscribed.get(topic).is_some_and(|count| count.names > leaving || count.patterns > 0)
+    }
+
     /// The topics after `members`, and with them the patterns `regexes`, have gone.
     pub fn topics_without<'a>(
         &self,

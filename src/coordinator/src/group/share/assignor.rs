@@ -10,7 +10,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub struct Wish {
     /// The topics it wants that exist.
-    pub topics: BTreeSet<Uuid>,
+    pub topics: Arc<BTreeSet<Uuid>>,
     /// Its last target.
     pub before: Partitions,
 }
@@ -24,7 +24,7 @@ pub fn assign(members: &BTreeMap<Arc<str>, Wish>, assignable: &Partitions) -> BT
     // Members that want the same topics are dealt with together.
     let mut wishes: BTreeMap<&BTreeSet<Uuid>, Vec<&Arc<str>>> = BTreeMap::new();
     for (id, wish) in members {
-        wishes.entry(&wish.topics).or_default().push(id);
+        wishes.entry(&*wish.topics).or_default().push(id);
     }
     for (topics, ids) in wishes {
         let places: Vec<Place> = topics
@@ -98,7 +98,10 @@ mod tests {
     const TOPIC: Uuid = Uuid([1; 16]);
 
     fn members(n: usize, before: &BTreeMap<Arc<str>, Partitions>) -> BTreeMap<Arc<str>, Wish> {
-        let wish = |id: &Arc<str>| Wish { topics: [TOPIC].into(), before: before.get(id).cloned().unwrap_or_default() };
+        let wish = |id: &Arc<str>| Wish {
+            topics: Arc::new([TOPIC].into()),
+            before: before.get(id).cloned().unwrap_or_default(),
+        };
         (0..n).map(|i| Arc::<str>::from(format!("m{i:02}"))).map(|id| (id.clone(), wish(&id))).collect()
     }
 

@@ -233,7 +233,7 @@ impl Beat {
         let before = self.next.members.get(&self.id);
         let topics: Option<BTreeSet<Arc<str>>> =
             request.subscribed_topic_names.as_ref().map(|names| names.iter().map(|name| Arc::from(&**name)).collect());
-        let changed = topics.as_ref().is_some_and(|topics| before.is_none_or(|it| it.topics != *topics));
+        let changed = topics.as_ref().is_some_and(|topics| before.is_none_or(|it| *it.topics != *topics));
         let rack = request.rack_id.as_deref().or_else(|| before?.rack.as_deref());
         let (client_id, client_host) = (caller.client_id.as_str(), caller.client_host.as_str());
         let same =
@@ -243,7 +243,7 @@ impl Beat {
                 rack: rack.map(Arc::from),
                 client_id: client_id.into(),
                 client_host: client_host.into(),
-                topics: topics.or_else(|| before.map(|it| it.topics.clone())).unwrap_or_default(),
+                topics: topics.or_else(|| before.map(|it| (*it.topics).clone())).unwrap_or_default(),
             };
             self.take(Entry::Subscription(self.id.clone(), Some(subscription)));
         }
@@ -252,7 +252,7 @@ impl Beat {
 
     /// Whether no other member subscribes to one of this member's topics, which may then need initializing.
     fn is_only_subscriber(&self) -> bool {
-        let mut topics = self.next.members.get(&self.id).into_iter().flat_map(|member| &member.topics);
+        let mut topics = self.next.members.get(&self.id).into_iter().flat_map(|member| member.topics.iter());
         topics.any(|topic| self.next.totals.subscribers.get(topic) == Some(&1))
     }
 
@@ -268,20 +268,20 @@ impl Beat {
         if last.epoch >= self.next.epoch || !last.is_next_due(interval_ms, self.now) {
             return Ok(());
         }
-        count_work(self.next.totals.topic_names);
+        count_work(self.next.members.len() + self.next.totals.topic_names);
         // Members mostly have the same subscription, whose names are resolved once.
-        let mut resolved: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        let mut resolved: BTreeMap<_, Arc<BTreeSet<_>>> = BTreeMap::new();
         let mut members = BTreeMap::new();
         for (id, member) in &self.next.members {
             let ids = member.topics.iter().filter_map(|name| image.topic_by_name(name)).map(|topic| topic.id);
-            let topics = resolved.entry(&member.topics).or_insert_with(|| ids.collect()).clone();
+            let topics = resolved.entry(Arc::as_ptr(&member.topics)).or_insert_with(|| Arc::new(ids.collect())).clone();
             let before = self.next.target.get(id).cloned().unwrap_or_default();
             members.insert(id.clone(), Wish { topics, before });
         }
         let initialized = &self.next.progress.initialized;
         let assignable: Partitions =
             initialized.iter().map(|(topic, named)| (*topic, named.partitions.clone())).collect();
-        let subscriptions: BTreeSet<_> = resolved.values().collect();
+        let subscriptions: BTreeSet<_> = resolved.values().map(|ids| &**ids).collect();
         let topics = subscriptions.into_iter().flatten().filter_map(|topic| assignable.get(topic));
         if topics.map(BTreeSet::len).sum::<usize>() > ASSIGNED_MAX {
             let text =

@@ -1,7 +1,7 @@
 //! The state of a share group and the entries that change it.
 
 use super::Partitions;
-use super::totals::{Totals, count_work};
+use super::totals::{Topics, Totals, count_work};
 use crate::group::consumer::TargetEpoch;
 use crate::group::effects::AppendId;
 use corelog_base::state_budget::Charge;
@@ -19,7 +19,7 @@ pub struct Member {
     /// Its address as Java prints it.
     pub client_host: Arc<str>,
     /// The topics it wants, in order of their names.
-    pub topics: BTreeSet<Arc<str>>,
+    pub topics: Topics,
     /// The target it has reached.
     pub epoch: i32,
     /// The one before.
@@ -167,8 +167,7 @@ impl State {
                 member.rack.clone_from(&value.rack);
                 member.client_id.clone_from(&value.client_id);
                 member.client_host.clone_from(&value.client_host);
-                self.totals.resubscribe(&member.topics, &value.topics);
-                member.topics.clone_from(&value.topics);
+                member.topics = self.totals.resubscribe(&member.topics, &value.topics);
             }
             Entry::TargetEpoch(value) => {
                 self.target_epoch = value.unwrap_or(TargetEpoch { epoch: -1, computed: Now::default() });
@@ -209,7 +208,7 @@ impl State {
             rack: it.rack.clone(),
             client_id: it.client_id.clone(),
             client_host: it.client_host.clone(),
-            topics: it.topics.clone(),
+            topics: (*it.topics).clone(),
         };
         let current =
             |it: &Member| Current { epoch: it.epoch, previous_epoch: it.previous_epoch, assigned: it.assigned.clone() };
@@ -223,9 +222,9 @@ impl State {
         }
     }
 
-    /// Costs members times topics, which is too much for a heartbeat or a timer.
+    /// Visits all members and topics, which is too much for a heartbeat or a timer.
     pub fn deep_copy(&self) -> Self {
-        count_work(self.totals.topic_names);
+        count_work(self.members.len() + self.totals.subscribers.len());
         Self {
             members: self.members.clone(),
             target: self.target.clone(),

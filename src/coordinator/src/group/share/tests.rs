@@ -468,3 +468,16 @@ fn members_time_out_one_per_step_and_again_if_their_removal_fails() {
         assert!(totals::WORK.get() <= 10 * 50, "{}", totals::WORK.get());
     }
 }
+
+#[test]
+fn identical_subscriptions_are_counted_and_stored_once() {
+    let mut h = Harness::new(1);
+    let names: Vec<String> = (0..2_000).map(|n| format!("t{n}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    for member in 0..130 {
+        assert_eq!(error_of(&mut h, beat(&format!("m{member}"), 0, Some(&names[..]))), ErrorCode::None);
+    }
+    let state = &h.groups.shares["g"].tail;
+    assert_eq!(state.totals.topic_names, 2_000);
+    assert!(Arc::ptr_eq(&state.members["m0"].topics, &state.members["m129"].topics));
+}
