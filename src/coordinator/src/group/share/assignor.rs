@@ -17,46 +17,65 @@ pub struct Wish {
 
 type Place = (Uuid, i32);
 
-/// Assigns the `assignable` partitions.
+/// Beyond so many pairs of member and set of topics, the target would not fit into a batch.
+const PAIRS_MAX: usize = 20_000;
+
+/// Assigns the `assignable` partitions. Topics that have the same subscribers are divided among those together.
 pub fn assign(members: &BTreeMap<Arc<str>, Wish>, assignable: &Partitions) -> BTreeMap<Arc<str>, Partitions> {
-    let mut assigned: BTreeMap<Arc<str>, Partitions> =
-        members.keys().map(|id| (id.clone(), Partitions::new())).collect();
-    // Members that want the same topics are dealt with together.
-    let mut wishes: BTreeMap<&BTreeSet<Uuid>, Vec<&Arc<str>>> = BTreeMap::new();
-    for (id, wish) in members {
-        wishes.entry(&*wish.topics).or_default().push(id);
-    }
-    for (topics, ids) in wishes {
-        let places: Vec<Place> = topics
-            .iter()
-            .filter_map(|topic| Some((topic, assignable.get(topic)?)))
-            .flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)))
-            .collect();
-        for (id, places) in among(members, &ids, &places) {
-            let own = assigned.entry(id).or_default();
+    let wishes = Vec::from_iter(members.values());
+    let (classes, mut assigned) = (by_subscribers(&wishes, assignable), vec![Partitions::new(); wishes.len()]);
+    let is_sparse = classes.iter().map(|(subscribers, _)| subscribers.len()).sum::<usize>() > PAIRS_MAX;
+    for (mut subscribers, places) in classes {
+        if is_sparse {
+            // Only those who have nothing yet share a partition.
+            subscribers.sort_by_key(|member| assigned[*member].len());
+            subscribers.truncate(places.len().max(subscribers.partition_point(|member| assigned[*member].is_empty())));
+        }
+        let before = Vec::from_iter(subscribers.iter().map(|member| &wishes[*member].before));
+        for (member, places) in subscribers.into_iter().zip(among(&before, &places)) {
             for (topic, partition) in places {
-                own.entry(topic).or_default().insert(partition);
+                assigned[member].entry(topic).or_default().insert(partition);
             }
         }
     }
-    assigned
+    members.keys().cloned().zip(assigned).collect()
 }
 
-/// Shares `places` among `ids`: each place as many members as even loads ask for.
-fn among(members: &BTreeMap<Arc<str>, Wish>, ids: &[&Arc<str>], places: &[Place]) -> Vec<(Arc<str>, BTreeSet<Place>)> {
+/// Each set of subscribers, as indexes into `wishes`, with the partitions of its topics in order.
+fn by_subscribers(wishes: &[&Wish], assignable: &Partitions) -> Vec<(Vec<usize>, Vec<Place>)> {
+    let mut subscriptions: BTreeMap<&BTreeSet<Uuid>, Vec<usize>> = BTreeMap::new();
+    for (member, wish) in wishes.iter().enumerate() {
+        subscriptions.entry(&wish.topics).or_default().push(member);
+    }
+    let mut of_topic: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
+    for (subscription, topics) in subscriptions.keys().enumerate() {
+        topics.iter().for_each(|topic| of_topic.entry(*topic).or_default().push(subscription));
+    }
+    let mut classes: BTreeMap<Vec<usize>, Vec<Place>> = BTreeMap::new();
+    for (topic, class) in of_topic {
+        let partitions = assignable.get(&topic).into_iter().flatten();
+        classes.entry(class).or_default().extend(partitions.map(|partition| (topic, *partition)));
+    }
+    let members = Vec::from_iter(subscriptions.into_values());
+    let subscribers = |class: Vec<usize>| class.into_iter().flat_map(|at| &members[at]).copied().collect();
+    classes.into_iter().map(|(class, places)| (subscribers(class), places)).collect()
+}
+
+/// Shares `places` among the members that had `before`: each place as many members as even loads ask for.
+fn among(before: &[&Partitions], places: &[Place]) -> Vec<BTreeSet<Place>> {
     if places.is_empty() {
         return Vec::new();
     }
     // So many members to a partition.
-    let sharing = ids.len().div_ceil(places.len()).max(1);
+    let sharing = before.len().div_ceil(places.len()).max(1);
     let total = sharing * places.len();
-    let wanted = |index: usize| total / ids.len() + usize::from(index < total % ids.len());
+    let wanted = |index: usize| total / before.len() + usize::from(index < total % before.len());
     let mut holders: BTreeMap<Place, usize> = places.iter().map(|place| (*place, 0)).collect();
-    let mut own: Vec<BTreeSet<Place>> = Vec::with_capacity(ids.len());
-    for (index, id) in ids.iter().enumerate() {
-        let before = members.get(*id).map(|wish| &wish.before);
+    let mut own: Vec<BTreeSet<Place>> = Vec::with_capacity(before.len());
+    let topics = places[0].0..=places[places.len() - 1].0;
+    for (index, before) in before.iter().enumerate() {
         let mut kept = BTreeSet::new();
-        for (topic, partitions) in before.into_iter().flatten() {
+        for (topic, partitions) in before.range(topics.clone()) {
             for place in partitions.iter().map(|partition| (*topic, *partition)) {
                 match holders.get_mut(&place) {
                     Some(count) if *count < sharing && kept.len() < wanted(index) => {
@@ -88,7 +107,7 @@ fn among(members: &BTreeMap<Arc<str>, Wish>, ids: &[&Arc<str>], places: &[Place]
             least.insert(*place);
         }
     }
-    ids.iter().map(|id| Arc::clone(id)).zip(own).collect()
+    own
 }
 
 #[cfg(test)]
@@ -126,6 +145,35 @@ mod tests {
                 assert!(least >= 1 && most - least <= 1, "{members}, {partitions}: {least} to {most}");
             }
         }
+    }
+
+    /// Checks that every partition and member is served, and returns the number of assigned partitions.
+    fn assigned_count(subscriptions: impl Iterator<Item = Vec<u128>>, partitions: impl Fn(u128) -> i32) -> usize {
+        let (id, mut assignable, mut members) =
+            (|topic: &u128| Uuid(topic.to_be_bytes()), Partitions::new(), BTreeMap::new());
+        for (member, topics) in subscriptions.enumerate() {
+            assignable.extend(topics.iter().map(|topic| (id(topic), (0..partitions(*topic)).collect())));
+            members.insert(
+                member.to_string().into(),
+                Wish { topics: Arc::new(topics.iter().map(id).collect()), ..Wish::default() },
+            );
+        }
+        let (mut served, mut count) = (Partitions::new(), 0);
+        for (member, own) in assign(&members, &assignable) {
+            assert!(!own.is_empty() && own.keys().all(|topic| members[&member].topics.contains(topic)));
+            count += own.values().map(BTreeSet::len).sum::<usize>();
+            own.into_iter().for_each(|(topic, partitions)| served.entry(topic).or_default().extend(partitions));
+        }
+        assert_eq!(served, assignable);
+        count
+    }
+
+    #[test]
+    fn different_subscriptions_divide_their_common_topics() {
+        let with_own_topic = (0..135).map(|member| (0..30).chain([100 + member]).collect());
+        assert_eq!(assigned_count(with_own_topic, |topic| if topic < 30 { 60 } else { 1 }), 30 * 60 + 135);
+        let all_but_one = (0..200).map(|member| (0..200).filter(|topic| *topic != member).collect());
+        assert!(assigned_count(all_but_one, |_| 1) <= 400);
     }
 
     #[test]

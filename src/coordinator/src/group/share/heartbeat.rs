@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// The member leaves.
 pub const LEAVE_EPOCH: i32 = -1;
 
-/// Partitions that the assignor hands out: those of each different subscription.
+/// Partitions that the assignor hands out.
 const ASSIGNED_MAX: usize = 250_000;
 
 /// Why a heartbeat is refused.
@@ -281,9 +281,8 @@ impl Beat {
         let initialized = &self.next.progress.initialized;
         let assignable: Partitions =
             initialized.iter().map(|(topic, named)| (*topic, named.partitions.clone())).collect();
-        let subscriptions: BTreeSet<_> = resolved.values().map(|ids| &**ids).collect();
-        let topics = subscriptions.into_iter().flatten().filter_map(|topic| assignable.get(topic));
-        if topics.map(BTreeSet::len).sum::<usize>() > ASSIGNED_MAX {
+        let subscribed = initialized.values().filter(|it| self.next.totals.subscribers.contains_key(&it.name));
+        if subscribed.map(|it| it.partitions.len()).sum::<usize>() > ASSIGNED_MAX {
             let text =
                 format!("The subscriptions of a share group can have at most {ASSIGNED_MAX} partitions together.");
             return Err(Refusal(ErrorCode::GroupMaxSizeReached, text));
