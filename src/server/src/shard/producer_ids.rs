@@ -1,8 +1,8 @@
-//! Producer ids for the producers of one core, taken from blocks that the metadata log hands out (KIP-730). What is
+//! Producer ids, taken from blocks that the metadata log hands out (KIP-730). What is
 //! left of a block at the end of the process is never used: ids are unique, not dense.
 
-use super::Shard;
 use super::changes::change_metadata;
+use super::{CONTROLLER, Shard};
 use corelog_base::local::{Lock, oneshot};
 use corelog_base::{ErrorCode, ProducerId};
 use corelog_cluster::controller::{ProducerIdRange, allocate_producer_ids};
@@ -10,7 +10,7 @@ use corelog_ring::runtime;
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// This core's block.
+/// The node's block, on the first core. With one per core, a core's first producer would depend on the controller.
 #[derive(Default)]
 pub struct ProducerIds {
     block: Cell<ProducerIdRange>,
@@ -30,6 +30,11 @@ impl ProducerIds {
     /// # Errors
     /// The metadata log takes no change: the broker stops, or its disk failed. On a member: the controller is away.
     pub async fn next_id(&self, shard: &Rc<Shard>) -> Result<ProducerId, ErrorCode> {
+        let take = |first: Rc<Shard>| async move { first.producer_ids.next_id_here(&first).await };
+        shard.call(CONTROLLER, take).await.unwrap_or(Err(ErrorCode::CoordinatorLoadInProgress))
+    }
+
+    async fn next_id_here(&self, shard: &Rc<Shard>) -> Result<ProducerId, ErrorCode> {
         if shard.is_member() {
             return shard.cluster.producer_ids.next_id(shard).await;
         }

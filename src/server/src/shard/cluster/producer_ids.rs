@@ -20,7 +20,7 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The blocks of one core.
+/// The node's blocks, on the first core.
 #[derive(Default)]
 pub(in crate::shard) struct ProducerIdBlocks {
     blocks: RefCell<VecDeque<Range<i64>>>,
