@@ -38,6 +38,7 @@ const COMPRESSION_RATIO_MAX: usize = 16;
 /// coordinators of a core may have timers due together.
 pub(crate) const TIMER_STEPS_MAX: usize = 64;
 const TIMER_SLICE: Duration = Duration::from_micros(250);
+const OUTCOME_SLICE: Duration = Duration::from_millis(2);
 
 /// What a coordinator is started with.
 #[derive(Clone)]
@@ -296,6 +297,7 @@ impl<M: Machine> Coordinator<M> {
     async fn serve(&self) {
         // The batches on their way, oldest first.
         let mut writing: VecDeque<Pending<Outcome>> = VecDeque::new();
+        let mut busy = Duration::ZERO;
         loop {
             let listener = self.wake.listen();
             let now = clock::now();
@@ -327,7 +329,14 @@ impl<M: Machine> Coordinator<M> {
             if let Woken::Written(outcome) = woken {
                 writing.pop_front();
                 if self.phase.get() == Phase::Active {
+                    let began = clock::mono();
                     self.written(outcome);
+                    busy += clock::mono().since(began);
+                }
+                // The outcomes of many batches can be ready together.
+                if busy >= OUTCOME_SLICE {
+                    busy = Duration::ZERO;
+                    runtime::yield_now().await;
                 }
             }
         }

@@ -4,6 +4,7 @@ use super::pending::{InFlight, Pending};
 use super::probation::{self, Caller, Probation};
 use super::sasl_gate::SaslGate;
 use super::send;
+use super::start_budget::StartBudget;
 use crate::api::{self, Close, ConnectionInfo, Pace, Reply, ResponseHeader, Started, Timeline};
 use crate::partition::must_wait_for_backlog;
 use crate::shard::placement::affinity::CoreAffinity;
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use corelog_base::Instant;
 use corelog_base::logging::REQUEST;
 use corelog_config as config;
+use corelog_protocol::ApiKey;
 use corelog_ring::clock;
 use corelog_ring::net::FetchPath;
 use corelog_ring::runtime;
@@ -119,9 +121,10 @@ impl Connection {
         self: Rc<Self>,
         shard: Rc<Shard>,
         probation: Option<Rc<Probation>>,
+        budget: &StartBudget,
     ) -> Option<(ShardIndex, DetachedTransport)> {
         let writer = runtime::spawn(self.clone().write(shard.clone()));
-        let leaves = match self.clone().read(&shard, probation).await {
+        let leaves = match self.clone().read(&shard, probation, budget).await {
             Ok(End::Leaves(to, rest)) => Some((to, rest)),
             Ok(End::Closed) => None,
             Ok(End::Unauthenticated) => {
@@ -183,7 +186,12 @@ impl Connection {
         future::or(runtime::sleep(time), self.pending.until_closed()).await;
     }
 
-    async fn read(self: Rc<Self>, shard: &Rc<Shard>, mut probation: Option<Rc<Probation>>) -> Result<End, String> {
+    async fn read(
+        self: Rc<Self>,
+        shard: &Rc<Shard>,
+        mut probation: Option<Rc<Probation>>,
+        budget: &StartBudget,
+    ) -> Result<End, String> {
         let network = &shard.shared.config.network;
         let mut assembler = Assembler::new(network.socket_request_max_bytes, LARGE_FRAME_BYTES);
         let sasl = SaslGate::of(shard, &self.info, &self.pending);
@@ -249,7 +257,17 @@ impl Connection {
             if self.pending.is_idle() {
                 pace = Pace::default();
             }
+            let is_budgeted = ![ApiKey::Produce as i16, ApiKey::Fetch as i16].contains(&api_key);
+            if is_budgeted && budget.is_spent() {
+                Box::pin(budget.renew()).await;
+                if self.is_closed() {
+                    return Ok(End::Closed);
+                }
+            }
             let began = self.start(shard, frame).map_err(|e| e.to_string())?;
+            if is_budgeted {
+                budget.charge(clock::mono().since(began));
+            }
             pace.yield_if_due_at(began).await;
         }
     }

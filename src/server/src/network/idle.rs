@@ -2,6 +2,7 @@
 //! `max.connections`.
 
 use super::connection::Connection;
+use super::start_budget::StartBudget;
 use crate::shard::Shard;
 use corelog_ring::{allocator, mailbox, runtime};
 use std::cell::{Cell, RefCell};
@@ -19,6 +20,7 @@ const RELEASE_DELAY: Duration = Duration::from_secs(2);
 /// The live connections of one core.
 #[derive(Default)]
 pub struct Connections {
+    pub start_budget: StartBudget,
     open: RefCell<Vec<Weak<Connection>>>,
     /// The most that were open at once since memory was last released.
     peak: Cell<usize>,

@@ -207,7 +207,7 @@ impl Served {
             let (listeners, info) = (&shard.stats.listeners, &connection.info);
             listeners.update(&info.listener, |counts| counts.open += 1);
             info.count_software(&shard);
-            let left = connection.clone().serve(shard.clone(), probation).await;
+            let left = connection.clone().serve(shard.clone(), probation, &connections.start_budget).await;
             open.set(open.get() - 1);
             info.software_count.take();
             listeners.update(&info.listener, |counts| {

@@ -11,6 +11,7 @@ mod pending;
 mod probation;
 mod sasl_gate;
 mod send;
+mod start_budget;
 
 pub use admission::Admitter;
 pub use listener::{BoundListener, serve};

@@ -5,6 +5,7 @@ use crate::api::coordinate::ask;
 use crate::api::coordinate::{ask_all, by_partition};
 use crate::api::pace::Pace;
 use crate::api::reply::Close;
+use crate::api::rounds::Rounds;
 use crate::api::share::share_progress;
 use corelog_base::ErrorCode;
 use corelog_coordinator::group::share::Partitioned;
@@ -13,21 +14,31 @@ use corelog_protocol::Str;
 use corelog_protocol::messages::extended::delete_groups_response::DeletableGroupResult;
 use corelog_protocol::messages::extended::{DeleteGroupsRequest, DeleteGroupsResponse};
 use std::collections::HashSet;
+use std::future::ready;
 use std::rc::Rc;
 use std::sync::Arc;
+
+/// A group can have thousands of offsets, so the groups of a request go in about so many steps.
+const ROUNDS: usize = 50;
 
 /// Answers one request.
 pub async fn handle(ctx: &Rc<RequestContext>, request: DeleteGroupsRequest) -> Result<DeleteGroupsResponse, Close> {
     let mut seen = HashSet::new();
     let mut groups: Vec<Str> = request.groups_names.into_iter().filter(|id| seen.insert(id.clone())).collect();
     let failed = delete_progress(ctx, &mut groups).await?;
+    let groups_per_round = groups.len().div_ceil(ROUNDS).max(1);
     let (homeless, shares) = by_partition::<Groups, _>(ctx, groups);
     let mut results = match Request::Delete(homeless).refuse(ErrorCode::NotCoordinator) {
         Answer::Delete(refused) => refused,
         _ => Vec::new(),
     };
-    let requests = shares.into_iter().map(|(id, share)| (id, Request::Delete(share))).collect();
-    for answer in ask_all::<Groups>(ctx, requests).await {
+    let mut rounds = Rounds::new();
+    for (id, share) in shares {
+        for part in share.chunks(groups_per_round) {
+            rounds.run(vec![Box::pin(ask_all::<Groups>(ctx, vec![(id, Request::Delete(part.to_vec()))]))]).await;
+        }
+    }
+    for answer in rounds.finish(vec![ready(Vec::new())]).await.into_iter().flatten() {
         let Answer::Delete(deleted) = answer else { return Err(Close::Stopping) };
         results.extend(deleted);
     }

@@ -24,6 +24,7 @@ const CORDONS_VERSION: i16 = 30;
 /// Which partitions are asked for; `None` is all.
 type Wanted = Option<HashMap<String, HashSet<i32>>>;
 
+const LOGS_ON_CORE_MAX: usize = 2_000;
 const UNKNOWN_SPACE: (i64, i64) = (-1, -1);
 const SPACE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -59,6 +60,9 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
         }));
     }
     let paths = shard.shared.config.log_dirs.clone();
+    let is_large = by_core.iter().map(Vec::len).sum::<usize>()
+        + request.topics.iter().flatten().map(|it| 1 + it.partitions.len()).sum::<usize>()
+        > LOGS_ON_CORE_MAX;
     // Visits every log once for each directory.
     let list_logs = move || {
         let (wanted, logs) = (wanted(&request), Vec::from_iter(by_core.into_iter().flatten()));
@@ -67,7 +71,7 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
         }
         DescribeLogDirsResponse { results, ..DescribeLogDirsResponse::default() }
     };
-    Ok(runtime::blocking_for_requests(list_logs).await)
+    Ok(if is_large { runtime::blocking_for_requests(list_logs).await } else { list_logs() })
 }
 
 fn wanted(request: &DescribeLogDirsRequest) -> Wanted {
