@@ -17,7 +17,7 @@ from harness.loopfs import FaultyFs, LoopFs
 from harness.observe import ADMIN
 from harness.paths import CORELOG, SCRATCH
 from harness.process import run
-from harness.tiered import Standalone, health
+from harness.tiered import EARLIEST_LOCAL, Standalone, Topic, health, plugin_properties
 
 pytestmark = [pytest.mark.corelog, pytest.mark.loop_mount]
 #: each takes a segment
@@ -112,12 +112,15 @@ def test_writes_that_hang_leave_descriptors_for_another_disk(large_disk, make_br
 
 def test_a_frozen_metadata_disk_is_named_and_holds_up_no_append(large_disk, make_broker, tmp_path):
     metadata = f"{large_disk.path}/metadata"
-    node = Standalone(make_broker(log_dirs=tmp_path / "healthy", metadata_log_dir=metadata, **WATCHED).start())
+    node = Standalone(make_broker(log_dirs=tmp_path / "healthy", metadata_log_dir=metadata, corelog_shards=4, **WATCHED).start())
+    new_id = lambda: node.ask(22, 2, TransactionalId=None)["ProducerId"]
+    assert new_id() == 0
     node.create_topic("t", [[1]])
     with ThreadPoolExecutor(1) as pool, frozen(large_disk):
         created = pool.submit(node.create_topic, "new", [[1]])
         wait_for(lambda: health(node.broker).get("stalled_log_dirs") == [metadata], "the disk is named", 30)
         assert health(node.broker)["status"] == "degraded" and node.produce("t", [VALUE]) == 0
+        assert [new_id() for _ in range(20)] == list(range(1, 21))
     created.result()
     wait_for(lambda: health(node.broker)["status"] == "ok", "the node is healthy again", 30)
 
@@ -152,6 +155,29 @@ def test_a_marker_for_a_stalled_disk_times_out_and_the_others_are_written(large_
         markers = [{"ProducerId": id, "Topics": [{"Name": it, "PartitionIndexes": [0]}]} for id, it in enumerate((hung_topic, topic))]
         results = node.ask(27, 1, Markers=markers)["Markers"]
         assert [it["Topics"][0]["Partitions"][0]["ErrorCode"] for it in results] == [REQUEST_TIMED_OUT, 0]
+
+
+def test_a_tiered_topic_is_deleted_beside_a_frozen_first_directory(large_disk, make_broker, tmp_path):
+    healthy, hung, store = tmp_path / "healthy", f"{large_disk.path}/data", tmp_path / "store"
+    broker = make_broker(log_dirs=f"{hung},{healthy}", metadata_log_dir=healthy, cordoned_log_dirs=hung, **WATCHED)
+    node = Standalone(broker.start(**plugin_properties(store, 1)))
+    Topic(node, "t", local_retention_bytes=0).write(15).wait_for_offset(EARLIEST_LOCAL, 10)
+    assert list(store.glob("t-*/*/*.log"))
+    with frozen(large_disk):
+        assert node.ask(20, 5, TopicNames=["t"], TimeoutMs=30000)["Responses"][0]["ErrorCode"] == 0
+        wait_for(lambda: not list(store.glob("t-*/*/*.log")), "its objects are deleted", 30)
+
+
+def test_a_backup_fails_on_a_frozen_disk_and_metadata_changes_go_on(large_disk, make_broker, tmp_path):
+    healthy, hung = tmp_path / "healthy", f"{large_disk.path}/data"
+    broker = make_broker(log_dirs=f"{hung},{healthy}", metadata_log_dir=healthy, **WATCHED)
+    node, _, hung_topic = start_with_a_topic_on_each_disk(broker, healthy)
+    keys = ["--override", f"log.dirs={hung},{healthy}", "--override", f"metadata.log.dir={healthy}"]
+    with ThreadPoolExecutor(1) as pool, frozen(large_disk):
+        backup = pool.submit(run, [CORELOG, "backup", *keys, tmp_path / "backup"], check=False)
+        wait_for(lambda: health(broker).get("stalled_log_dirs") == [hung], "the disk is named", 30)
+        node.create_topic("new", [[1]])
+    assert "would be incomplete" in backup.result().err and node.produce(hung_topic, [b"new"]) == 0
 
 
 def test_logs_that_a_hung_disk_cannot_create_take_no_threads_from_another_disk(large_disk, make_broker, tmp_path):

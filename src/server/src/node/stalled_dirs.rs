@@ -5,7 +5,9 @@
 
 use crate::shard::hung_disks::start_probe;
 use crate::shard::{Shard, SharedServices};
+use corelog_cluster::peer::before;
 use corelog_log::directories::dir::LogDir;
+use corelog_ring::clock;
 use corelog_ring::runtime::{self, Blocking, Disk};
 use futures_lite::future::poll_once;
 use std::rc::Rc;
@@ -67,14 +69,32 @@ pub fn set_stalled(dir: &LogDir, is_stalled: bool) {
 /// A standalone node or a controller only reports a stalled directory, so it checks less often.
 pub async fn report_stalled_dirs(shard: Rc<Shard>) {
     const CHECKS_PER_TIMEOUT: u32 = 2;
-    let timeout = Duration::from_millis(shard.shared.config.settings.number("corelog.log.dir.stall.timeout.ms"));
+    let timeout = stall_timeout(&shard.shared);
     let mut dirs = Vec::from_iter(shard.shared.log_dirs.dirs().iter().map(|dir| (dir, Stall::default())));
     let mut probes = DiskProbes::default();
-    while !shard.is_stopping() {
+    loop {
         runtime::sleep(timeout / CHECKS_PER_TIMEOUT).await;
+        if shard.is_stopping() {
+            return;
+        }
         probes.check(&shard.shared, CHECKS_PER_TIMEOUT).await;
         for (dir, stall) in &mut dirs {
             set_stalled(dir, stall.count(dir.health().check_progress()) >= CHECKS_PER_TIMEOUT);
         }
     }
+}
+
+/// For the stop, which must not wait for one disk before it closes the others. An idle one may hang unnoticed.
+pub async fn find_hung_dirs(shared: &SharedServices) {
+    let (dirs, deadline) = (shared.log_dirs.dirs(), clock::mono().plus(stall_timeout(shared)));
+    let probes = Vec::from_iter(dirs.iter().filter(|_| dirs.len() > 1).map(start_probe));
+    for (dir, probe) in dirs.iter().zip(probes) {
+        dir.health().set_unresponsive(before(deadline, probe).await.is_none());
+        // A disk that answers again gets its clean stop.
+        dir.health().set_stalled(false);
+    }
+}
+
+fn stall_timeout(shared: &SharedServices) -> Duration {
+    Duration::from_millis(shared.config.settings.number("corelog.log.dir.stall.timeout.ms"))
 }

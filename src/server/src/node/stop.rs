@@ -1,6 +1,7 @@
 //! Shutdown: every acknowledged record is written, and the log directories are marked clean for corelog and Apache
 //! Kafka.
 
+use super::stalled_dirs::find_hung_dirs;
 use crate::shard::maintenance::release_reserves;
 use crate::shard::placement::relocation;
 use crate::shard::{Shard, all_cores, call_all};
@@ -20,6 +21,7 @@ pub async fn stop_serving(shard: &Rc<Shard>) {
 
 /// Flushes and closes the logs of all cores. False if a core did not hand its logs over.
 pub async fn close_logs(shard: &Rc<Shard>) -> bool {
+    find_hung_dirs(&shard.shared).await;
     release_reserves(&shard.shared).await;
     let released = call_all(shard, |shard| async move { shard.release_logs().await }).await;
     let whole = released.iter().all(Result::is_ok);
@@ -27,7 +29,13 @@ pub async fn close_logs(shard: &Rc<Shard>) -> bool {
     let dirs = shard.shared.log_dirs.clone();
     let threads = shard.live().settings.number("num.recovery.threads.per.data.dir");
     runtime::blocking(move || dirs.close_all(logs, threads)).await;
-    shard.shared.busy_names.until_all_free().await;
+    let dirs = &shard.shared.log_dirs;
+    let hung = Vec::from_iter(dirs.dirs().iter().filter(|dir| dir.health().is_hung() && dirs.dirs().len() > 1));
+    hung.iter().for_each(|dir| dir.leave_unclean());
+    // A log that is being deleted may already have no directory.
+    let is_on_hung_disk =
+        |name: &_| !hung.is_empty() && dirs.of_partition(name).is_none_or(|dir| dir.health().is_hung());
+    shard.shared.busy_names.until_all_free(is_on_hung_disk).await;
     whole
 }
 

@@ -55,10 +55,12 @@ pub(super) async fn remove(
     let mut by_dir = BTreeMap::<_, Vec<_>>::new();
     for (id, name) in replicas {
         if shard.replicas.is_offline(&id) || shard.replicas.open().contains_key(&id) {
+            // A move also waits for its target disk, which must not hold up the other logs of this one.
+            let moving_to = shard.log_dir_mover.move_of(&id).map(|moving| moving.target);
             let (partition, lease) = retire(shard, id, Retirement::Removed(error));
             let clean_since = shard.with_image(|image| image.partition(&id).map(|it| it.clean_since));
             let turn = shard.shared.busy_names.enqueue(&name);
-            by_dir.entry(shard.shared.log_dirs.number_of_partition(&name)).or_default().push(Retired {
+            by_dir.entry((shard.shared.log_dirs.number_of_partition(&name), moving_to)).or_default().push(Retired {
                 id,
                 name,
                 partition,

@@ -5,7 +5,7 @@
 use super::working_dirs;
 use crate::shard::Shard;
 use crate::shard::hung_disks::unless_hung;
-use corelog_base::Uuid;
+use corelog_base::{Offset, Uuid};
 use corelog_cluster::peer::before;
 use corelog_log::removal::disk;
 use corelog_log_dirs::tiered::{deletion_order_path, is_tiered, read_deletion_orders, write_deletion_orders};
@@ -29,6 +29,8 @@ pub struct DeletionOrders {
     /// No log directory has taken their files yet.
     unsaved: RefCell<Vec<Uuid>>,
     is_loaded: Cell<bool>,
+    /// The metadata offset of the newest order. Until this core has that image, scans still see the topic in use.
+    ordered_at: Cell<Offset>,
 }
 
 impl DeletionOrders {
@@ -49,6 +51,7 @@ impl DeletionOrders {
         for topic in deleted.chain(disabled) {
             self.idle_scans.borrow_mut().insert(topic.id, 0);
             self.unsaved.borrow_mut().push(topic.id);
+            self.ordered_at.set(image.offset());
         }
         self.save(shard).await;
     }
@@ -72,6 +75,7 @@ impl DeletionOrders {
     /// Once per scan. `unused` are the topics that have segments, and are unknown or not tiered. Orders expire only while that
     /// list `is_complete`.
     pub(super) async fn refresh(&self, shard: &Shard, unused: &BTreeSet<Uuid>, is_complete: bool) {
+        let is_complete = is_complete && shard.borrow_image().offset() >= self.ordered_at.get();
         self.save(shard).await;
         if !self.is_loaded.replace(true) || unused.iter().any(|id| !self.contains(id)) {
             for dir in working_dirs(shard) {

@@ -50,8 +50,8 @@ impl BusyNames {
     }
 
     /// For the stop.
-    pub async fn until_all_free(&self) {
-        until(|| self.turns().is_empty()).await;
+    pub async fn until_all_free(&self, is_excepted: impl Fn(&TopicPartition) -> bool) {
+        until(|| self.turns().keys().all(&is_excepted)).await;
     }
 }
 
