@@ -11,6 +11,7 @@ from contextlib import contextmanager
 import pytest
 from kafka.record.memory_records import MemoryRecordsBuilder
 
+from harness.cluster import CORELOG as CORELOG_NODE
 from harness.cluster import wait_for
 from harness.logs import delete_records
 from harness.loopfs import FaultyFs, LoopFs
@@ -178,6 +179,20 @@ def test_a_backup_fails_on_a_frozen_disk_and_metadata_changes_go_on(large_disk, 
         wait_for(lambda: health(broker).get("stalled_log_dirs") == [hung], "the disk is named", 30)
         node.create_topic("new", [[1]])
     assert "would be incomplete" in backup.result().err and node.produce(hung_topic, [b"new"]) == 0
+
+
+def test_many_hung_directories_and_a_new_topic_do_not_fence_the_broker(large_disk, make_cluster, tmp_path):
+    cluster, healthy = make_cluster(CORELOG_NODE, CORELOG_NODE, controllers=[CORELOG_NODE]), tmp_path / "healthy"
+    hung = [large_disk.path / str(number) for number in range(8)]
+    cluster[1].configure(corelog_cores=1)
+    cluster[1].log_dirs = [healthy, *hung]
+    cluster.start()
+    assignments = [{"PartitionIndex": index, "BrokerIds": [1]} for index in range(9)]
+    with frozen(large_disk):
+        cluster.ask(19, 5, cluster[2], Topics=[{"Name": "t", "NumPartitions": -1, "ReplicationFactor": -1, "Assignments": assignments}])
+        wait_for(lambda: health(cluster[1])["stalled_log_dirs"] == list(map(str, hung)), "the directories are named", 60)
+        cluster.create_topic("later", [[1]])
+        assert cluster.produce("later", [b"new"]) == 0 and "fence this broker" not in cluster[1].read_log()
 
 
 def test_logs_that_a_hung_disk_cannot_create_take_no_threads_from_another_disk(large_disk, make_broker, tmp_path):

@@ -7,6 +7,7 @@ use corelog_log::directories::health::DirHealth;
 use corelog_ring::clock;
 use corelog_ring::fs::bulk;
 use corelog_ring::runtime::{Blocking, Disk};
+use std::path::Path;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,7 +30,12 @@ pub fn start_probe(dir: &LogDir) -> Blocking<()> {
     Disk::of(&file).awaited(true).run(move || drop(bulk::probe(&file)))
 }
 
-/// Also finds an idle disk that hangs, which nothing has noticed yet.
-pub async fn responds(dir: &LogDir) -> bool {
-    !dir.health().is_hung() && before(clock::mono().plus(PROBE_TIMEOUT), start_probe(dir)).await.is_some()
+/// Those of `dirs` that do not respond. Also finds an idle disk that hangs, which nothing has noticed yet.
+pub async fn unresponsive<'a>(dirs: impl Iterator<Item = &'a LogDir>) -> Vec<&'a Path> {
+    let (hung, others): (Vec<_>, Vec<_>) = dirs.partition(|dir| dir.health().is_hung());
+    let (mut paths, deadline) = (Vec::from_iter(hung.into_iter().map(LogDir::path)), clock::mono().plus(PROBE_TIMEOUT));
+    for (dir, probe) in Vec::from_iter(others.into_iter().map(|dir| (dir, start_probe(dir)))) {
+        paths.extend(before(deadline, probe).await.is_none().then(|| dir.path()));
+    }
+    paths
 }

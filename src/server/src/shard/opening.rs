@@ -38,7 +38,7 @@ pub fn wanted_logs(shard: &Shard, image: &MetadataImage) -> Vec<Wanted> {
 /// Opens logs side by side on the threads of their disks, those that are not open already.
 pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: Vec<Gained>) {
     let (mut opening, busy_names) = (Vec::new(), &shard.shared.busy_names);
-    let mut wait = DiskWait { shard, given_up: Vec::new() };
+    let mut wait = DiskWait { shard, has_given_up: false };
     for (step, (gained, settings)) in (1..).zip(with_settings(shard, image, gained)) {
         if step % LOGS_PER_TURN == 0 {
             runtime::yield_now().await;
@@ -72,6 +72,7 @@ pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: 
         let open = dirs.choose_disk(&wanted).run_open(move || open(&dirs, &wanted, now));
         opening.push((gained, settings, open, is_new));
     }
+    wait.has_given_up = false;
     for (step, (gained, settings, mut open, is_new)) in (1..).zip(opening) {
         if step % LOGS_PER_TURN == 0 {
             runtime::yield_now().await;
@@ -98,7 +99,8 @@ pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: 
 /// Keeps one of several log directories from holding up a metadata change.
 struct DiskWait<'a> {
     shard: &'a Shard,
-    given_up: Vec<Option<usize>>,
+    /// All directories work at once, so one wait without progress counts for all.
+    has_given_up: bool,
 }
 
 impl DiskWait<'_> {
@@ -108,13 +110,12 @@ impl DiskWait<'_> {
         if dirs.dirs().len() < 2 {
             return Some(work.await);
         }
-        let dir = dirs.number_of_partition(name);
-        while !self.given_up.contains(&dir) && !dirs.of_partition(name).is_some_and(|dir| dir.health().is_stalled()) {
+        while !self.has_given_up && !dirs.of_partition(name).is_some_and(|dir| dir.health().is_hung()) {
             let progress = dirs.opened_or_deleted();
             if let Some(done) = before(self.shard.now().mono.plus(PROGRESS_WAIT_MAX), work.as_mut()).await {
                 return Some(done);
             }
-            self.given_up.extend((dirs.opened_or_deleted() == progress).then_some(dir));
+            self.has_given_up = dirs.opened_or_deleted() == progress;
         }
         futures_lite::future::poll_once(work).await
     }

@@ -5,7 +5,7 @@ use super::faults::{announce, clear_fault};
 use super::holes;
 use super::orders::ReplicaOrder;
 use crate::partition::Partition;
-use crate::shard::hung_disks::responds;
+use crate::shard::hung_disks::unresponsive;
 use crate::shard::opening::open_logs;
 use crate::shard::replicas::{Job, Lease, Retirement, WarningKind, report_loss, retire};
 use crate::shard::stop::{RELEASE_TRIES, into_log};
@@ -14,25 +14,22 @@ use corelog_base::{TopicIdPartition, TopicPartition, Uuid};
 use corelog_cluster::replication::{Repair, ReplicaFault, ReplicaStanding};
 use corelog_log::removal::stray::StrayLog;
 use corelog_ring::fs;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// The caller keeps new metadata from the cores meanwhile.
 pub async fn repair(shard: Rc<Shard>, repairs: Vec<(TopicIdPartition, Repair)>) {
     let (image, faults) = (shard.image(), &shard.shared.replica_faults);
-    let (mut to_open, mut responsive) = (Vec::new(), BTreeMap::new());
+    let (mut to_open, mut hung) = (Vec::new(), None);
     for (id, repair) in repairs {
         let Some((topic, registration)) = image.topic_by_id(&id.topic_id).zip(image.partition(&id)) else { continue };
         let name = TopicPartition::new(topic.name.clone(), id.partition);
         let dirs = &shard.shared.log_dirs;
         let waits_for_disk = !matches!(repair, Repair::FillHoles | Repair::Release | Repair::Finish);
         if let Some(dir) = dirs.of_partition(&name).filter(|_| waits_for_disk && dirs.dirs().len() > 1) {
-            let is_responsive = match responsive.get(dir.path()) {
-                Some(known) => *known,
-                None => responds(dir).await,
-            };
-            responsive.insert(dir.path(), is_responsive);
-            if !is_responsive {
+            if hung.is_none() {
+                hung = Some(unresponsive(dirs.dirs().iter()).await);
+            }
+            if hung.iter().flatten().any(|path| *path == dir.path()) {
                 continue;
             }
         }
