@@ -184,7 +184,7 @@ def test_a_backup_fails_on_a_frozen_disk_and_metadata_changes_go_on(large_disk, 
 def test_many_hung_directories_and_a_new_topic_do_not_fence_the_broker(large_disk, make_cluster, tmp_path):
     cluster, healthy = make_cluster(CORELOG_NODE, CORELOG_NODE, controllers=[CORELOG_NODE]), tmp_path / "healthy"
     hung = [large_disk.path / str(number) for number in range(8)]
-    cluster[1].configure(corelog_cores=1)
+    cluster[1].configure(corelog_shards=1)
     cluster[1].log_dirs = [healthy, *hung]
     cluster.start()
     assignments = [{"PartitionIndex": index, "BrokerIds": [1]} for index in range(9)]

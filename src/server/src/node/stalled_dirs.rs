@@ -1,6 +1,6 @@
 //! Notices disks that hang. Probes find those that no producer waits for: in a read, in background work or under the metadata log.
 //!
-//! Invariants: an idle disk gets no probe, and each disk has at most one. Time is counted in checks, so a pause of the whole
+//! Invariants: the checks probe no idle disk, and each once at a time. Time is counted in checks, so a pause of the whole
 //! process blames no disk.
 
 use crate::shard::hung_disks::start_probe;
@@ -90,8 +90,8 @@ pub async fn find_hung_dirs(shared: &SharedServices) {
     let probes = Vec::from_iter(dirs.iter().filter(|_| dirs.len() > 1).map(start_probe));
     for (dir, probe) in dirs.iter().zip(probes) {
         dir.health().set_unresponsive(before(deadline, probe).await.is_none());
-        // A disk that answers again gets its clean stop.
-        dir.health().set_stalled(false);
+        // A disk that answers again gets its clean stop. One can answer the probe while its writes hang.
+        dir.health().set_stalled(dir.health().is_stalled() && dir.health().has_waiting_writes());
     }
 }
 

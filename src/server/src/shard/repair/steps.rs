@@ -14,20 +14,25 @@ use corelog_base::{TopicIdPartition, TopicPartition, Uuid};
 use corelog_cluster::replication::{Repair, ReplicaFault, ReplicaStanding};
 use corelog_log::removal::stray::StrayLog;
 use corelog_ring::fs;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// The caller keeps new metadata from the cores meanwhile.
 pub async fn repair(shard: Rc<Shard>, repairs: Vec<(TopicIdPartition, Repair)>) {
     let (image, faults) = (shard.image(), &shard.shared.replica_faults);
     let (mut to_open, mut hung) = (Vec::new(), None);
-    for (id, repair) in repairs {
+    for &(id, repair) in &repairs {
         let Some((topic, registration)) = image.topic_by_id(&id.topic_id).zip(image.partition(&id)) else { continue };
         let name = TopicPartition::new(topic.name.clone(), id.partition);
         let dirs = &shard.shared.log_dirs;
         let waits_for_disk = !matches!(repair, Repair::FillHoles | Repair::Release | Repair::Finish);
         if let Some(dir) = dirs.of_partition(&name).filter(|_| waits_for_disk && dirs.dirs().len() > 1) {
             if hung.is_none() {
-                hung = Some(unresponsive(dirs.dirs().iter()).await);
+                let due = BTreeSet::from_iter(repairs.iter().filter_map(|(id, _)| {
+                    let topic = image.topic_by_id(&id.topic_id)?;
+                    dirs.number_of_partition(&TopicPartition::new(topic.name.clone(), id.partition))
+                }));
+                hung = Some(unresponsive(due.into_iter().map(|number| &dirs.dirs()[number])).await);
             }
             if hung.iter().flatten().any(|path| *path == dir.path()) {
                 continue;
