@@ -177,7 +177,10 @@ def test_a_backup_fails_on_a_frozen_disk_and_metadata_changes_go_on(large_disk, 
     with ThreadPoolExecutor(1) as pool, frozen(large_disk):
         backup = pool.submit(run, [CORELOG, "backup", *keys, tmp_path / "backup"], check=False)
         wait_for(lambda: health(broker).get("stalled_log_dirs") == [hung], "the disk is named", 30)
-        node.create_topic("new", [[1]])
+        node.create_topic("new", [[1]] * 2)
+        grown = node.ask(37, 2, Topics=[{"Name": "new", "Count": 4, "Assignments": None}], TimeoutMs=30000)
+        assert grown["Results"][0]["ErrorCode"] == 0 and len(list(healthy.glob("new-*"))) == 4
+        wait_for(lambda: "backup failed" in broker.read_log(), "the backup fails", 30)
     assert "would be incomplete" in backup.result().err and node.produce(hung_topic, [b"new"]) == 0
 
 

@@ -42,8 +42,8 @@ pub async fn create_topics_for(
         let shared = shard.shared.clone();
         let created = change_metadata(shard, move |image, circumstances| {
             let defaults = &shared.topic_defaults(image);
-            let context =
-                TopicContext { policy: &shared.config.topics, defaults, quota: &quota, mode: Mode::Standalone };
+            let (policy, hung_dirs) = (&shared.config.topics, &shared.hung_dir_ids());
+            let context = TopicContext { policy, defaults, quota: &quota, mode: Mode::Standalone, hung_dirs };
             create_topics(image, &request, context, &mut || (circumstances.random)())
         });
         created.await?

@@ -141,6 +141,12 @@ impl SharedServices {
         hung.map(|dir| dir.path().display().to_string()).collect()
     }
 
+    /// The ids of the log directories whose disk does not respond.
+    pub fn hung_dir_ids(&self) -> Vec<Uuid> {
+        let hung = self.log_dirs.dirs().iter().filter(|dir| dir.health().is_hung());
+        hung.filter_map(|dir| dir.meta().directory_id).collect()
+    }
+
     /// The topic-level defaults in force with `image`.
     pub fn topic_defaults(&self, image: &MetadataImage) -> Cow<'_, TopicDefaults> {
         let (own, all) = image.broker_configs(self.identity.node_id);

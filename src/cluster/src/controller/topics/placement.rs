@@ -14,16 +14,17 @@ pub struct Placer<'a> {
     /// Partitions per directory; counted when first needed.
     load: Option<HashMap<Uuid, usize>>,
     mode: Mode,
+    hung_dirs: &'a [Uuid],
 }
 
 impl<'a> Placer<'a> {
     /// Over the brokers of `image` that may get new replicas.
-    pub fn new(image: &'a MetadataImage, seed: u64, mode: Mode) -> Self {
+    pub fn new(image: &'a MetadataImage, seed: u64, mode: Mode, hung_dirs: &'a [Uuid]) -> Self {
         // A standalone node has no balancer that would end a drain.
         let drains = if mode == Mode::Quorum { Markers::of_image(image) } else { Markers::default() }.drains();
         let brokers =
             image.brokers().map(|broker| &**broker).filter(|it| is_usable(it) && !drains.contains_key(&it.id.0));
-        Self { image, stripes: Stripes::new(brokers, seed), load: None, mode }
+        Self { image, stripes: Stripes::new(brokers, seed), load: None, mode, hung_dirs }
     }
 
     /// The partitions that follow are spread evenly among themselves.
@@ -82,7 +83,7 @@ impl<'a> Placer<'a> {
     }
 
     /// A broker of a cluster chooses among its directories itself. A standalone node gets the one with the fewest
-    /// partitions.
+    /// partitions among those that respond.
     fn directory(&mut self, broker: BrokerId) -> Uuid {
         let Some(broker) = self.image.broker(broker) else { return Uuid::ZERO };
         if self.mode == Mode::Quorum {
@@ -94,7 +95,8 @@ impl<'a> Placer<'a> {
             return only;
         }
         let load = self.load.get_or_insert_with(|| count(self.image));
-        let Some(least) = open.iter().min_by_key(|dir| load.get(*dir).copied().unwrap_or(0)) else { return Uuid::ZERO };
+        let cost = |dir: &&Uuid| (self.hung_dirs.contains(dir), load.get(*dir).copied().unwrap_or(0));
+        let Some(least) = open.iter().min_by_key(cost) else { return Uuid::ZERO };
         *load.entry(*least).or_default() += 1;
         *least
     }

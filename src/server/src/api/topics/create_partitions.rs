@@ -29,8 +29,9 @@ pub async fn handle(
 async fn create(ctx: &RequestContext, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let (seed, mode) = (ctx.shard.random_u64(), ctx.controller_mode());
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-    let quota = ctx.mutation_quota();
-    let created = change_metadata(&ctx.shard, move |image, _| create_partitions(image, &request, seed, mode, &quota));
+    let (quota, hung_dirs) = (ctx.mutation_quota(), ctx.shard.shared.hung_dir_ids());
+    let created =
+        change_metadata(&ctx.shard, move |image, _| create_partitions(image, &request, seed, mode, &hung_dirs, &quota));
     let results = created.await.unwrap_or_else(|error| {
         let failed = |name| CreatePartitionsTopicResult { name, error_code: error.code(), ..Default::default() };
         names.into_iter().map(failed).collect()

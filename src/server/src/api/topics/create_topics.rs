@@ -22,7 +22,8 @@ pub async fn handle(ctx: &RequestContext, request: CreateTopicsRequest) -> Resul
         let is_outdated = *live.set_for(false) != *own || *live.set_for(true) != *all;
         let newer = is_outdated.then(|| shared.topic_defaults(image));
         let defaults = newer.as_deref().unwrap_or(&live.topic_defaults);
-        let context = TopicContext { policy: &shared.config.topics, defaults, quota: &quota, mode };
+        let hung_dirs = &shared.hung_dir_ids();
+        let context = TopicContext { policy: &shared.config.topics, defaults, quota: &quota, mode, hung_dirs };
         create_topics(image, &request, context, &mut || (circumstances.random)())
     });
     let topics = created.await.unwrap_or_else(|error| {
