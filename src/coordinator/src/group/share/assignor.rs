@@ -3,7 +3,7 @@
 
 use super::Partitions;
 use corelog_base::Uuid;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// What a member wants and has.
@@ -23,9 +23,16 @@ const PAIRS_MAX: usize = 20_000;
 /// Assigns the `assignable` partitions. Topics that have the same subscribers are divided among those together.
 pub fn assign(members: &BTreeMap<Arc<str>, Wish>, assignable: &Partitions) -> BTreeMap<Arc<str>, Partitions> {
     let wishes = Vec::from_iter(members.values());
-    let (classes, mut assigned) = (by_subscribers(&wishes, assignable), vec![Partitions::new(); wishes.len()]);
-    let is_sparse = classes.iter().map(|(subscribers, _)| subscribers.len()).sum::<usize>() > PAIRS_MAX;
-    for (mut subscribers, places) in classes {
+    let mut subscriptions: BTreeMap<&BTreeSet<Uuid>, Vec<usize>> = BTreeMap::new();
+    for (member, wish) in wishes.iter().enumerate() {
+        subscriptions.entry(&wish.topics).or_default().push(member);
+    }
+    let classes = by_subscriptions(subscriptions.keys().copied(), assignable);
+    let members_of = Vec::from_iter(subscriptions.into_values());
+    let is_sparse = classes.keys().flatten().map(|at| members_of[*at].len()).sum::<usize>() > PAIRS_MAX;
+    let mut assigned = vec![Partitions::new(); wishes.len()];
+    for (class, places) in classes {
+        let mut subscribers = Vec::from_iter(class.into_iter().flat_map(|at| &members_of[at]).copied());
         if is_sparse {
             // Only those who have nothing yet share a partition.
             subscribers.sort_by_key(|member| assigned[*member].len());
@@ -41,24 +48,21 @@ pub fn assign(members: &BTreeMap<Arc<str>, Wish>, assignable: &Partitions) -> BT
     members.keys().cloned().zip(assigned).collect()
 }
 
-/// Each set of subscribers, as indexes into `wishes`, with the partitions of its topics in order.
-fn by_subscribers(wishes: &[&Wish], assignable: &Partitions) -> Vec<(Vec<usize>, Vec<Place>)> {
-    let mut subscriptions: BTreeMap<&BTreeSet<Uuid>, Vec<usize>> = BTreeMap::new();
-    for (member, wish) in wishes.iter().enumerate() {
-        subscriptions.entry(&wish.topics).or_default().push(member);
-    }
-    let mut of_topic: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
-    for (subscription, topics) in subscriptions.keys().enumerate() {
+/// The partitions in order, by the indexes of the subscriptions that include their topic.
+fn by_subscriptions<'a>(
+    subscriptions: impl Iterator<Item = &'a BTreeSet<Uuid>>,
+    assignable: &Partitions,
+) -> BTreeMap<Vec<usize>, Vec<Place>> {
+    let mut of_topic: HashMap<Uuid, Vec<usize>> = HashMap::new();
+    for (subscription, topics) in subscriptions.enumerate() {
         topics.iter().for_each(|topic| of_topic.entry(*topic).or_default().push(subscription));
     }
     let mut classes: BTreeMap<Vec<usize>, Vec<Place>> = BTreeMap::new();
-    for (topic, class) in of_topic {
+    for (topic, class) in BTreeMap::from_iter(of_topic) {
         let partitions = assignable.get(&topic).into_iter().flatten();
         classes.entry(class).or_default().extend(partitions.map(|partition| (topic, *partition)));
     }
-    let members = Vec::from_iter(subscriptions.into_values());
-    let subscribers = |class: Vec<usize>| class.into_iter().flat_map(|at| &members[at]).copied().collect();
-    classes.into_iter().map(|(class, places)| (subscribers(class), places)).collect()
+    classes
 }
 
 /// Shares `places` among the members that had `before`: each place as many members as even loads ask for.

@@ -1,7 +1,7 @@
 //! One topic among members of different loads.
 
-use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::{Ordering, Reverse};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 /// How many partitions each member has.
 pub struct Loads(Vec<usize>);
@@ -65,18 +65,26 @@ impl Topic {
 
     /// Every free partition goes to the subscriber that has least.
     pub fn fill(&mut self, loads: &mut Loads) {
-        let mut queue = self.by_load(loads);
+        if !self.owners.contains(&None) {
+            return;
+        }
+        let mut queue = BinaryHeap::from_iter(self.with_loads(loads).map(Reverse));
         for owner in self.owners.iter_mut().filter(|owner| owner.is_none()) {
-            let Some((load, member)) = queue.pop_first() else { return };
+            let Some(Reverse((load, member))) = queue.pop() else { return };
             *owner = Some(member);
             loads.0[member] = load + 1;
-            queue.insert((load + 1, member));
+            queue.push(Reverse((load + 1, member)));
         }
     }
 
     /// Moves partitions from those who have most to those who have least; returns how many.
     pub fn balance(&mut self, loads: &mut Loads) -> usize {
-        let mut queue = self.by_load(loads);
+        // Most topics are balanced already, and that shows without sorting their subscribers.
+        let most = self.owners.iter().flatten().map(|owner| loads.0[*owner]).max().unwrap_or(0);
+        if self.with_loads(loads).all(|(load, _)| most <= load + 1) {
+            return 0;
+        }
+        let mut queue = BTreeSet::from_iter(self.with_loads(loads));
         let mut own: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (partition, owner) in self.owners.iter().enumerate() {
             if let Some(owner) = owner {
@@ -112,7 +120,7 @@ impl Topic {
         (0..).zip(&self.owners).filter_map(|(partition, owner)| Some((partition, (*owner)?)))
     }
 
-    fn by_load(&self, loads: &Loads) -> BTreeSet<(usize, usize)> {
-        self.subscribers.iter().map(|member| (loads.0[*member], *member)).collect()
+    fn with_loads(&self, loads: &Loads) -> impl Iterator<Item = (usize, usize)> {
+        self.subscribers.iter().map(|member| (loads.0[*member], *member))
     }
 }
