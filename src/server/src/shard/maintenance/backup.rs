@@ -63,7 +63,7 @@ impl Backup {
         self.paused.replace(partitions);
     }
 
-    /// `None` if a log was opened after the pause, or its files are being replaced.
+    /// `None` if a log was opened after the pause, has gone offline, or its files are being replaced.
     fn capture_and_resume(&self, shard: &Rc<Shard>) -> Option<Vec<Captured>> {
         let captured = shard.open_partitions().into_iter().map(|partition| {
             let high_watermark = partition.high_watermark();
@@ -74,7 +74,7 @@ impl Backup {
                     .then(|| (partition.id, log.generation(), log.state_for_backup(high_watermark, cleaned)))
             })
         });
-        let captured = captured.collect();
+        let captured = captured.collect::<Option<_>>().filter(|_| shard.offline_partitions() == 0);
         // This list also has the partitions that were closed meanwhile and wait for their last write.
         for partition in self.paused.take() {
             partition.with_log(|log| log.hold_for_backup(BackupHold::Segments));
