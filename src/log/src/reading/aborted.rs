@@ -66,7 +66,7 @@ impl AbortedLookup {
     /// The disk, or an index that is malformed, short or missing: what may be aborted must not be told as committed.
     pub async fn run(self) -> io::Result<Vec<(i64, i64)>> {
         let disk = self.indexes.first().map(|(path, ..)| Disk::of(path)).unwrap_or_default();
-        disk.run_read(move || {
+        disk.run_lookup(move || {
             let mut found = self.read()?;
             if let Some(FileRange { file, position, len, .. }) = self.range.filter(|_| found.len() > UNBOUNDED_LIST_MAX)
             {

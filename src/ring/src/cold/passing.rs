@@ -8,6 +8,8 @@ impl File {
     /// [`File::read_at`]; what had to be read from the disk does not stay in the page cache, where the kernel can do
     /// that.
     pub fn read_at_passing(&self, buffer: &mut [u8], pos: u64) -> io::Result<usize> {
+        // Uploads call this on threads of their own.
+        let _counted = self.disk().count_call();
         let mut done = 0;
         while done < buffer.len() && self.device().uncached_reads() {
             let rest = &mut buffer[done..];

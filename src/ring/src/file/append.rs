@@ -23,8 +23,8 @@ static ARE_DISKS_ISOLATED: AtomicBool = AtomicBool::new(false);
 /// The device that has the metadata log and no log directory, or zero.
 static METADATA_DEVICE: AtomicU64 = AtomicU64::new(0);
 
-/// From now on plain appends go to their disks' threads: all if `dirs` are on several devices, and those of a metadata log
-/// on its own device. Blocking.
+/// From now on appends, syncs and uncached reads go to their disks' threads: all if `dirs` are on several devices, and those
+/// of a metadata log on its own device. Blocking.
 pub fn isolate_disks<'a>(dirs: impl Iterator<Item = &'a Path>, metadata_dir: &Path) {
     if crate::sim::is_active() {
         return;
@@ -195,9 +195,8 @@ impl Device {
 
     /// See [`isolate_disks`].
     #[inline]
-    pub(super) fn is_isolated(&self) -> bool {
-        (ARE_DISKS_ISOLATED.load(Ordering::Relaxed) || self.number == Some(METADATA_DEVICE.load(Ordering::Relaxed)))
-            && self.path == AppendPath::Plain
+    pub(crate) fn is_isolated(&self) -> bool {
+        ARE_DISKS_ISOLATED.load(Ordering::Relaxed) || self.number == Some(METADATA_DEVICE.load(Ordering::Relaxed))
     }
 
     /// Whether a write of `len` bytes belongs on the disk's threads.

@@ -77,10 +77,9 @@ impl File {
             let want = buffer.spare().1.min((end - pos) as usize);
             let uncached = uncached && self.0.device.uncached_reads();
             let flags = if uncached { RWF_DONTCACHE } else { 0 };
-            // The ring would retry such a read on the core, and wait there for the file's lock.
-            let may_block = self.may_be_locked()
-                || (self.0.device.locks_out_readers && self.0.device.is_isolated())
-                || self.0.device.is_slow(crate::clock::mono());
+            // The ring would retry such a read on the core and wait there, or use a worker that other disks need.
+            let may_block =
+                self.may_be_locked() || self.0.device.is_isolated() || self.0.device.is_slow(crate::clock::mono());
             let mut from_ring = None;
             // Only a read that leaves the core occupies one of the ring's workers.
             let permit = off_core.then(|| self.disk().ring_permit());
@@ -100,7 +99,8 @@ impl File {
                 Some(result) => (result, buffer),
                 None => {
                     let file = self.clone();
-                    self.disk().run_read(move || (file.read_on_worker(&mut buffer, pos, want, flags), buffer)).await
+                    let read = move || (file.read_on_worker(&mut buffer, pos, want, flags), buffer);
+                    if off_core { self.disk().run_read(read) } else { self.disk().run_lookup(read) }.await
                 }
             };
             match result {

@@ -205,7 +205,9 @@ impl File {
             return file.sync_slowly().await;
         }
         let Some(core) = Core::try_with(Clone::clone) else { return self.sync_data() };
-        while let Some(_permit) = disk.ring_permit() {
+        while !self.0.device.is_isolated()
+            && let Some(_permit) = disk.ring_permit()
+        {
             let (result, _) = self.by_ring(&core, FileCall::SyncData, Keep::Nothing).await;
             match errno::of(result) {
                 Ok(_) => return Ok(()),

@@ -132,8 +132,8 @@ impl Stream {
         let path = if self.simulated().is_some() { FetchPath::ReadSend } else { path };
         match path.resolve(len) {
             FetchPath::Sendfile => self.send_file_pages(file, position, len).await,
-            FetchPath::Splice => self.splice(file, position, len).await,
-            FetchPath::ReadSend | FetchPath::Auto => self.read_and_send(file, position, len).await,
+            FetchPath::Splice if !file.device().is_isolated() => self.splice(file, position, len).await,
+            FetchPath::Splice | FetchPath::ReadSend | FetchPath::Auto => self.read_and_send(file, position, len).await,
         }
     }
 

@@ -3,8 +3,9 @@
 //! Invariants:
 //! - A job queues only behind jobs of the same kind on the same disk.
 //! - One disk occupies few of the ring's workers with syncs and reads. The rest go to its own threads.
+//!   An [isolated](crate::append::isolate_disks) disk occupies none.
 
-use super::pool::{Blocking, Group, Groups, run_on};
+use super::pool::{Blocking, Group, Groups, Pool, run_on};
 use super::write_batches;
 use crate::sim;
 use std::path::{Path, PathBuf};
@@ -114,10 +115,24 @@ impl Disk {
         run_on(&self.group().reads, job)
     }
 
+    /// The same for opens, indexes and reads near the log's end. They must not queue behind consumers of old records.
+    pub fn run_lookup<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+        run_on(&self.group().lookups, job)
+    }
+
     /// For removing files that nobody uses any more. These jobs run in turn: freeing pages and blocks is slow, and a topic's files
     /// are due together.
     pub fn run_deletion<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
         run_on(&self.group().deletions, job)
+    }
+
+    /// For a job that reads this disk and writes `target`. Both count as busy, and it occupies the threads of neither.
+    pub fn run_copy<T: Send + 'static>(self, target: Self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+        let calls = [self, target].map(Self::count_call);
+        run_on(Pool::for_copies(), move || {
+            let _calls = calls;
+            job()
+        })
     }
 
     /// For the epoll backend.
@@ -148,21 +163,39 @@ mod tests {
     use std::sync::{Arc, RwLock};
 
     #[test]
-    fn hung_syncs_hold_up_no_append_and_no_other_disk() {
+    fn hung_syncs_and_reads_hold_up_no_append_and_no_other_disk() {
         ["/hung", "/hung2", "/hung/inner"].iter().for_each(|dir| Disk::register(dir.as_ref()));
         let (hung, gate) = (Disk::of("/hung/t-0/0.log".as_ref()), Arc::new(RwLock::new(())));
         let _closed = gate.write().unwrap();
         for gate in vec![gate.clone(); THREADS_MAX] {
-            drop(hung.run(move || drop(gate.read())));
+            let job = move || drop(gate.read());
+            drop((hung.run(job.clone()), hung.run_read(job)));
         }
         block_on_test(async {
             hung.run_append(|| ()).await;
-            hung.run_read(|| ()).await;
+            hung.run_lookup(|| ()).await;
             hung.awaited(true).run(|| ()).await;
             hung.run_open(|| ()).await;
             Disk::of("/hung2/t-0".as_ref()).run(|| ()).await;
             Disk::of("/hung/inner/0.log".as_ref()).run(|| ()).await;
             blocking(|| ()).await;
+        });
+    }
+
+    #[test]
+    fn hung_copies_make_both_disks_busy_and_take_no_threads_from_them() {
+        let dirs = ["/source", "/target"].map(Path::new);
+        dirs.into_iter().for_each(Disk::register);
+        let ([source, target], gate) = (dirs.map(Disk::of), Arc::new(RwLock::new(())));
+        let _closed = gate.write().unwrap();
+        for gate in vec![gate.clone(); THREADS_MAX] {
+            drop(source.run_copy(target, move || drop(gate.read())));
+        }
+        assert!(dirs.into_iter().all(Disk::is_busy));
+        block_on_test(async {
+            source.run(|| ()).await;
+            target.run(|| ()).await;
+            target.run_copy(source, || ()).await;
         });
     }
 

@@ -25,6 +25,8 @@ const GROUPS_MAX: usize = 64;
 const CONTROL_GROUP: usize = GROUPS_MAX;
 /// The threads that match the patterns of clients.
 const PATTERN_THREADS_MAX: usize = 2;
+/// The threads that copy between disks. A move between log directories uses one at a time.
+const COPY_THREADS_MAX: usize = 256;
 /// The node has one thread for the expensive parts of requests per so much memory.
 const MEMORY_PER_REQUEST_THREAD: usize = 256 << 20;
 const IDLE_THREAD_ENDS_AFTER: Duration = Duration::from_secs(10);
@@ -59,12 +61,14 @@ pub(super) struct Group {
     requests: Pool,
     /// For consumers that wait for a disk.
     pub reads: Pool,
+    /// For consumers' calls that the kernel usually answers from memory.
+    pub lookups: Pool,
     /// For the file calls of the epoll backend.
     pub files: Pool,
     pub deletions: Pool,
     /// The syncs and reads that are in the shards' rings.
     pub ring_calls: AtomicUsize,
-    /// All file calls that the shards have handed to their backend.
+    /// All file calls that the shards have handed to their backend, and copies between disks.
     pub file_calls: AtomicUsize,
 }
 
@@ -93,8 +97,16 @@ pub(super) fn join_control_group() {
 
 impl Group {
     fn is_busy(&self) -> bool {
-        let pools =
-            [&self.general, &self.appends, &self.awaited, &self.opens, &self.background, &self.reads, &self.deletions];
+        let pools = [
+            &self.general,
+            &self.appends,
+            &self.awaited,
+            &self.opens,
+            &self.background,
+            &self.reads,
+            &self.lookups,
+            &self.deletions,
+        ];
         self.file_calls.load(Relaxed) > 0 || pools.into_iter().map(Pool::lock).any(|state| state.idle < state.threads)
     }
 
@@ -130,6 +142,7 @@ impl Groups {
                 background: Pool { gives_way: true, ..Pool::new(THREADS_MAX) },
                 requests: Pool::new(request_threads(limits::part_of_memory(groups))),
                 reads: Pool::new(THREADS_MAX),
+                lookups: Pool::new(THREADS_MAX),
                 files: Pool::new(THREADS_MAX),
                 deletions: Pool { gives_way: true, ..Pool::new(1) },
                 ring_calls: AtomicUsize::new(0),
@@ -153,6 +166,12 @@ impl Pool {
     fn for_patterns() -> &'static Self {
         static POOL: OnceLock<Pool> = OnceLock::new();
         POOL.get_or_init(|| Self { gives_way: true, ..Self::new(PATTERN_THREADS_MAX) })
+    }
+
+    /// One for the whole process: its jobs can wait for either of two disks, so they belong to neither.
+    pub(super) fn for_copies() -> &'static Self {
+        static POOL: OnceLock<Pool> = OnceLock::new();
+        POOL.get_or_init(|| Self::new(COPY_THREADS_MAX))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

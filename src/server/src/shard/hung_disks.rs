@@ -15,10 +15,15 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// `None` once the disk is known to hang.
-pub async fn unless_hung<T>(dir: &DirHealth, mut work: impl Future<Output = T> + Unpin) -> Option<T> {
+pub async fn unless_hung<T>(dir: &DirHealth, work: impl Future<Output = T> + Unpin) -> Option<T> {
+    unless_any_hung(|| dir.is_hung(), work).await
+}
+
+/// For work on several disks.
+pub async fn unless_any_hung<T>(is_hung: impl Fn() -> bool, mut work: impl Future<Output = T> + Unpin) -> Option<T> {
     loop {
         let outcome = before(clock::mono().plus(CHECK_INTERVAL), &mut work).await;
-        if outcome.is_some() || dir.is_hung() {
+        if outcome.is_some() || is_hung() {
             return outcome;
         }
     }

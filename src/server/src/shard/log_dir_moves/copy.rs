@@ -60,11 +60,22 @@ impl Copier {
         }
     }
 
+    fn target_disk(&self) -> Disk {
+        Disk::of(self.shard.shared.log_dirs.dirs()[self.progress.target].path())
+    }
+
+    pub fn has_hung_disk(&self) -> bool {
+        let dirs = &self.shard.shared.log_dirs;
+        dirs.of_partition(&self.name)
+            .into_iter()
+            .chain([&dirs.dirs()[self.progress.target]])
+            .any(|dir| dir.health().is_hung())
+    }
+
+    /// For a job that touches only the copy.
     pub async fn run<R: Send + 'static>(&self, job: impl FnOnce(&mut LogCopy) -> R + Send + 'static) -> R {
         let copy = self.copy.clone();
-        Disk::of(self.shard.shared.log_dirs.dirs()[self.progress.target].path())
-            .run(move || job(&mut locked(&copy)))
-            .await
+        self.target_disk().run(move || job(&mut locked(&copy))).await
     }
 
     /// Ends early with the move.
@@ -86,7 +97,8 @@ impl Copier {
         let first_segment =
             || self.partition().map(|it| it.with_log(|log| log.segment_sizes().next().map(|(base, _)| base)));
         let (first, files) = (first_segment()?, self.partition()?.with_log(|log| log.files()));
-        match self.run(move |copy| Ok((job(copy, &files)?, files))).await {
+        let (source, copy) = (self.partition()?.disk(), self.copy.clone());
+        match source.run_copy(self.target_disk(), move || Ok((job(&mut locked(&copy), &files)?, files))).await {
             Err(CopyError::Source(_)) if first_segment()? != first => Ok(None),
             done => done.map(Some).map_err(Ended::Copy),
         }

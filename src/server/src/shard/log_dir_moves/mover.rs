@@ -7,6 +7,7 @@ use super::copy::{Copier, Ended};
 use crate::partition::Partition;
 use crate::shard::changes::change_metadata;
 use crate::shard::failure::dir_failed;
+use crate::shard::hung_disks::unless_any_hung;
 use crate::shard::maintenance::stray_logs;
 use crate::shard::replicas::{Job, Lease};
 use crate::shard::{CONTROLLER, Shard, post_all};
@@ -146,13 +147,18 @@ impl Mover {
         }
     }
 
-    /// Waits until fewer moves run than may.
+    /// Waits until both disks respond, and fewer moves run than may.
     async fn acquire_slot(&self, copier: &Copier) -> Result<(), Ended> {
         let shard = &copier.shard;
-        while copier.partition().map(|_| !shard.shared.moves.begin(shard.live().log_dirs.moves_max))? {
-            or(self.freed.listen(), shard.until_stopping()).await;
+        loop {
+            if copier.partition().map(|_| copier.has_hung_disk())? {
+                copier.sleep(RETRY_MIN).await;
+            } else if shard.shared.moves.begin(shard.live().log_dirs.moves_max) {
+                return Ok(());
+            } else {
+                or(self.freed.listen(), shard.until_stopping()).await;
+            }
         }
-        Ok(())
     }
 }
 
@@ -216,11 +222,15 @@ async fn attempt(copier: &Copier, lease: &mut Option<Lease>) -> Result<(), Ended
     let shard = &copier.shard.clone();
     shard.log_dir_mover.acquire_slot(copier).await?;
     let lease = lease.get_or_insert_with(|| shard.replicas.leases.request(copier.id, Job::LogDirMove));
-    or(lease.granted(), copier.until_ended()).await;
-    let ended = copier.copy_and_swap().await;
+    let mut copy = std::pin::pin!(async {
+        or(lease.granted(), copier.until_ended()).await;
+        copier.copy_and_swap().await
+    });
+    // A move that waits for a hung disk leaves its slot to the others.
+    let ended = unless_any_hung(|| copier.has_hung_disk(), copy.as_mut()).await;
     shard.shared.moves.end();
     post_all(shard, |shard| shard.log_dir_mover.freed.notify());
-    ended
+    if let Some(ended) = ended { ended } else { copy.await }
 }
 
 /// The copy is deleted only while its original is healthy, or after the replica was deleted.
