@@ -225,6 +225,31 @@ def test_a_frozen_disk_is_named_and_holds_up_no_append_or_metadata_change(large_
     wait_for(lambda: health(node.broker)["status"] == "ok", "the node is healthy again", 30)
 
 
+def test_the_syncs_of_many_hung_directories_hold_up_none_of_a_healthy_disk(disk, make_broker, tmp_path):
+    # Together they have more syncs than the kernel has workers for a ring on two CPUs.
+    healthy, hung = tmp_path / "healthy", [f"{disk.path}/{number}" for number in range(4)]
+    node = Standalone(make_broker(log_dirs=",".join([*hung, str(healthy)]), metadata_log_dir=healthy, **WATCHED).start())
+    node.create_topic("timed", [[1]] * 20, flush_ms=1)
+    node.create_topic("synced", [[1]] * 5, flush_messages=1)
+    partition = next(it for it in range(5) if (healthy / f"synced-{it}").exists())
+    for index in range(20):
+        assert node.produce("timed", [b"first"], index) == 0
+    subprocess.run(["sync", "--file-system", disk.path], check=True)
+    disk.device.process.send_signal(signal.SIGSTOP)
+    try:
+        produce_briefly(node, "timed", partitions=range(20), value=b"hung")
+        wait_for(lambda: health(node.broker).get("stalled_log_dirs") == hung, "the directories are named", 60)
+        assert [node.produce("synced", [b"new"], partition) for _ in range(3)] == [0] * 3
+    finally:
+        disk.device.process.send_signal(signal.SIGCONT)
+
+
+def test_doctor_names_a_directory_in_which_reads_hang(tmp_path):
+    os.mkfifo(tmp_path / "meta.properties")
+    (tmp_path / "server.properties").write_text(f"log.dirs={tmp_path}\n")
+    assert "has not responded" in run([CORELOG, "doctor", "--config", tmp_path / "server.properties"], check=False).out
+
+
 def test_rolls_checkpoints_and_retention_go_on_beside_a_hung_disk(disk, make_broker, tmp_path):
     healthy = tmp_path / "healthy"
     retention = {"log_retention_check_interval_ms": 50, "log_initial_task_delay_ms": 0}

@@ -16,9 +16,10 @@ use corelog_base::Uuid;
 use corelog_base::rate_limiter::{Rate, RateLimiter};
 use corelog_ring::clock;
 use encoder::Encoder;
-use futures_util::future::Shared;
+use futures_util::future::{Shared, select};
 use futures_util::{FutureExt, StreamExt, stream};
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -26,6 +27,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 /// The memory of parts is granted in this unit, which also bounds the number of small uploads.
 const MEMORY_UNIT: usize = 1 << 20;
+const CANCEL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Uploads {
     store: Arc<Store>,
@@ -144,7 +146,15 @@ impl Upload {
         let units = part_bytes.min(segment_bytes).div_ceil(MEMORY_UNIT) as u32;
         let memory = memory.clone().acquire_many_owned(units).await.map_err(|_| StorageError::stopped())?;
         self.check_cancelled()?;
-        let part = store.executor.blocking(move || lock(&encoder).next_part(part_bytes)).await?;
+        let read = pin!(store.executor.blocking(move || lock(&encoder).next_part(part_bytes)));
+        // A hung disk must not keep the memory that the other uploads wait for.
+        let cancelled = pin!(async {
+            loop {
+                store.executor.sleep(CANCEL_CHECK_INTERVAL).await;
+                self.check_cancelled()?;
+            }
+        });
+        let part = select(read, cancelled).await.factor_first().0?;
         self.uploads.throttle(part.iter().map(Bytes::len).sum()).await;
         Ok(Part { payload: part.into_iter().collect(), memory })
     }

@@ -45,12 +45,15 @@ fn run(arguments: DoctorArguments, streams: &mut Streams<'_>) -> Result<(), Tool
         })
     });
     let config = config_file::load(file, Vec::new()).map_err(failed)?;
-    let mut report = doctor::run(&config, &|path| fs::read(path), arguments.self_test);
-    doctor::examine_metadata_disk(&mut report, &config);
-    doctor::examine_remote_storage(&mut report, &config);
-    doctor::examine_stalls(&mut report, &config);
-    examine_node(&mut report, &config);
-    examine_member(&mut report, &config);
+    let report = doctor::report_hung_dirs(&config).unwrap_or_else(|| {
+        let mut report = doctor::run(&config, &|path| fs::read(path), arguments.self_test);
+        doctor::examine_metadata_disk(&mut report, &config);
+        doctor::examine_remote_storage(&mut report, &config);
+        doctor::examine_stalls(&mut report, &config);
+        examine_node(&mut report, &config);
+        examine_member(&mut report, &config);
+        report
+    });
     let is_json = arguments.json || arguments.output == "json";
     print_report(&if is_json { report.json() } else { report.text() }, report.exit_code(), streams)
 }

@@ -132,7 +132,7 @@ impl Quorum {
         self.write_log().await?;
         let due = self.state.borrow_mut().log()?.due_snapshot(clock::now());
         if let Some(job) = due {
-            *snapshot = Some(runtime::spawn(runtime::blocking(move || job.run())));
+            *snapshot = Some(runtime::spawn(runtime::Disk::of(&self.dir).run(move || job.run())));
         }
         self.renew_marker(MARKER_INTERVAL).await
     }
@@ -141,7 +141,7 @@ impl Quorum {
         loop {
             let Some(election) = self.state.borrow().disk.election else { return Ok(()) };
             let (state, dir) = (convert::quorum_state(election, &self.state.borrow().replica), self.dir.clone());
-            runtime::blocking(move || state.write(&dir)).await?;
+            runtime::Disk::of(&self.dir).run(move || state.write(&dir)).await?;
             self.state.borrow_mut().disk.election = None;
             self.step(Event::ElectionStored);
         }
@@ -169,12 +169,12 @@ impl Quorum {
         match rewrite {
             Rewrite::Truncate(end) => {
                 tracing::info!("truncating the metadata log to offset {end}, where it diverges from the leader's");
-                runtime::blocking(move || log.truncate(end)).await
+                runtime::Disk::of(&self.dir).run(move || log.truncate(end)).await
             }
             Rewrite::Install(end, bytes) => {
                 let id = convert::snapshot_id(end);
                 tracing::info!("loading the leader's metadata snapshot {} ({} bytes)", id.file_name(), bytes.len());
-                let installed = runtime::blocking(move || log.install(id, &bytes)).await;
+                let installed = runtime::Disk::of(&self.dir).run(move || log.install(id, &bytes)).await;
                 if matches!(installed, Err(StoreError::UnrelatedSnapshot)) {
                     self.step(Event::UnrelatedSnapshot(epoch));
                     return Ok(());
@@ -196,7 +196,7 @@ impl Quorum {
             self.step(Event::Snapshotted { snapshot, start });
         }
         let Some(shortening) = shortening else { return };
-        match runtime::blocking(move || shortening.run()).await {
+        match runtime::Disk::of(&self.dir).run(move || shortening.run()).await {
             Ok(renamed) => remove_after(renamed, DELETE_DELAY),
             Err(error) => tracing::warn!(%error, "old files of the metadata log remain until the next start"),
         }
@@ -217,8 +217,8 @@ impl Quorum {
         let dir = self.dir.clone();
         let replaced_at = marked.filter(|(marked, at)| *marked > Offset::ZERO && now.since(*at) < interval);
         match replaced_at {
-            Some(_) => runtime::blocking(move || disk_marker::advance(&dir, committed)).await?,
-            None => runtime::blocking(move || disk_marker::write(&dir, Some(committed))).await?,
+            Some(_) => runtime::Disk::of(&self.dir).run(move || disk_marker::advance(&dir, committed)).await?,
+            None => runtime::Disk::of(&self.dir).run(move || disk_marker::write(&dir, Some(committed))).await?,
         }
         self.state.borrow_mut().disk.marked = Some((committed, replaced_at.map_or(now, |(_, at)| at)));
         Ok(())
@@ -227,7 +227,7 @@ impl Quorum {
     async fn mark_superseded(&self) -> Result<(), StoreError> {
         if !self.state.borrow().disk.is_marked_superseded {
             let dir = self.dir.clone();
-            runtime::blocking(move || disk_marker::supersede(&dir)).await?;
+            runtime::Disk::of(&self.dir).run(move || disk_marker::supersede(&dir)).await?;
             self.state.borrow_mut().disk.is_marked_superseded = true;
         }
         Ok(())

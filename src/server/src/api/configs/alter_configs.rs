@@ -79,12 +79,13 @@ pub(in crate::api) async fn alter(
 /// A failure does not fail the request: a full disk is one of the reasons to turn on debug lines.
 async fn save_log_levels(ctx: &RequestContext) {
     let file = ctx.shard.shared.config.log_levels_file();
+    let disk = runtime::Disk::of(&file);
     let save = move || {
         if let Err(error) = logging::save(|levels| fs::write_atomic(&file, levels.as_bytes())) {
             tracing::warn!(file = %file.display(), %error, "cannot save the log levels; they apply until the next restart");
         }
     };
-    runtime::blocking(save).await;
+    disk.run(save).await;
 }
 
 async fn apply(

@@ -39,7 +39,7 @@ impl MetadataSnapshots {
 }
 
 async fn write_snapshot(shard: Rc<Shard>, job: SnapshotJob) {
-    let outcome = runtime::blocking(move || job.run()).await;
+    let outcome = runtime::Disk::of(&shard.shared.config.metadata_log_dir).run(move || job.run()).await;
     shard.metadata_writer.with_log(|log| log.snapshot_ended(outcome)).await;
     shorten_metadata_log(&shard).await;
 }
@@ -48,7 +48,7 @@ async fn write_snapshot(shard: Rc<Shard>, job: SnapshotJob) {
 pub(in crate::shard) async fn shorten_metadata_log(shard: &Rc<Shard>) {
     let now = shard.now();
     let Some(Some(shortening)) = shard.metadata_writer.with_log(|log| log.shorten(now)).await else { return };
-    match runtime::blocking(move || shortening.run()).await {
+    match runtime::Disk::of(&shard.shared.config.metadata_log_dir).run(move || shortening.run()).await {
         Ok(renamed) => remove_after(renamed, DELETE_DELAY),
         Err(e) => tracing::warn!(
             error = %e,

@@ -17,7 +17,7 @@ use corelog_log::directories::dir::{CheckpointEntry, LogDir};
 use corelog_log::removal::deleted::{remove_after, take_deletion_evidence};
 use corelog_log::removal::retention::Age;
 use corelog_ring::{clock, runtime};
-use futures_lite::future::or;
+use futures_lite::future::{or, poll_once};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -75,13 +75,20 @@ pub async fn enforce_retention(shard: Rc<Shard>) {
     let config = shard.shared.config.log.clone();
     let millis = |ms: i64| Duration::from_millis(ms.unsigned_abs());
     runtime::sleep(millis(config.initial_task_delay_ms)).await;
-    let passes = Passes::default();
+    let (passes, mut shortening) = (Passes::default(), None);
     while !shard.is_stopping() {
         let ids = shard.replicas.open().keys().copied().collect();
         passes.start(&shard, ids).await;
-        shorten_metadata_log(&shard).await;
+        // In a task, because it waits for the metadata's disk.
+        let running =
+            if let Some(mut task) = shortening { poll_once(&mut task).await.is_none().then_some(task) } else { None };
+        let core = shard.clone();
+        shortening = running.or_else(|| Some(runtime::spawn(async move { shorten_metadata_log(&core).await })));
         let next = shard.now().mono.plus_ms(config.retention_check_interval_ms);
         shorten_compacted_until(&shard, &passes, next).await;
+    }
+    if let Some(task) = shortening {
+        task.await;
     }
 }
 

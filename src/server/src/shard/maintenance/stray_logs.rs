@@ -1,6 +1,7 @@
 //! Keeps count of the stray logs, on the first core, and gathers the evidence on which they are deleted.
 
 use super::flush::flush;
+use crate::shard::hung_disks::unless_hung;
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::local::Event;
 use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
@@ -174,30 +175,26 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
         runtime::blocking(move || shared.stray_logs.add_unknown(&shared.log_dirs, &image)).await;
     }
     while !shard.is_stopping() {
-        let (shared, mut with_new) = (shard.shared.clone(), !wakeup.is_listed.replace(true));
+        let mut with_new = !wakeup.is_listed.replace(true);
         // A new topic of that name has renamed such a log.
         strays.state().entries.retain(|_, Entry { log, .. }| {
             let is_replaced = has_partition_name(log) && shard.with_image(|image| is_known(image, &log.partition));
             with_new |= is_replaced;
             !is_replaced
         });
-        let refresh = move || {
-            let mut online = shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed());
-            online.try_for_each(|dir| shared.stray_logs.refresh(dir.path(), with_new))
-        };
-        if runtime::blocking(refresh).await.is_err() {
-            wakeup.is_listed.set(false);
-        }
-        let entries =
-            Vec::from_iter(strays.state().entries.values().filter(|it| it.log.cause != Cause::Unknown).cloned());
-        for entry in entries {
-            let Some(reason) = evidence(&shard, &entry).await.and_then(|it| it.reason(entry.log.cause)) else {
-                continue;
-            };
-            if let Err(error) = Disk::of(&entry.log.files).run_deletion(move || entry.log.delete(reason)).await {
-                tracing::warn!(%error, "cannot delete a stray log that is no longer needed");
+        for dir in shard.shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed()) {
+            let mut refreshed = None;
+            if !dir.health().is_hung() {
+                // It may be flushing a log, so it is never dropped.
+                let (shard, path) = (shard.clone(), dir.path().to_owned());
+                let mut pass =
+                    runtime::spawn_background(async move { refresh_and_delete(&shard, &path, with_new).await });
+                refreshed = unless_hung(dir.health(), &mut pass).await;
+                pass.detach();
             }
-            list_again(&shard);
+            if refreshed.is_none_or(|it| it.is_err()) {
+                wakeup.is_listed.set(false);
+            }
         }
         runtime::sleep(INTERVAL_MIN).await;
         interval = if with_new { INTERVAL_MIN } else { INTERVAL_MAX.min(interval * 2) };
@@ -208,6 +205,22 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
             false => {}
         }
     }
+}
+
+/// Deletes the stray logs of the log directory `dir` that are no longer needed.
+async fn refresh_and_delete(shard: &Rc<Shard>, dir: &Path, with_new: bool) -> io::Result<()> {
+    let (shared, path) = (shard.shared.clone(), dir.to_owned());
+    let refreshed = Disk::of(dir).run(move || shared.stray_logs.refresh(&path, with_new)).await;
+    let is_candidate = |it: &&Entry| it.log.cause != Cause::Unknown && it.log.path.starts_with(dir);
+    let entries = Vec::from_iter(shard.shared.stray_logs.state().entries.values().filter(is_candidate).cloned());
+    for entry in entries {
+        let Some(reason) = evidence(shard, &entry).await.and_then(|it| it.reason(entry.log.cause)) else { continue };
+        if let Err(error) = Disk::of(&entry.log.files).run_deletion(move || entry.log.delete(reason)).await {
+            tracing::warn!(%error, "cannot delete a stray log that is no longer needed");
+        }
+        list_again(shard);
+    }
+    refreshed
 }
 
 /// A replica that is in sync and has no fault.

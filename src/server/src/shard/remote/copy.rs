@@ -5,12 +5,14 @@ use super::metadata::Metadata;
 use super::scan::{has_skipped_records, refresh};
 use super::{RemoteLogs, may_lack_records, on_owner};
 use crate::partition::Partition;
+use crate::shard::hung_disks::unless_hung;
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
 use corelog_log::Log;
+use corelog_log::directories::health::DirHealth;
 use corelog_log::reading::upload::{UploadFiles, UploadSource};
 use corelog_log_dirs::{random_uuid, tiered};
 use corelog_remote_log::{PartitionSegments, SegmentState, encode_segment};
-use corelog_remote_storage::{ErrorKind, RemoteSegment, SegmentData, SegmentMetadata};
+use corelog_remote_storage::{ErrorKind, RemoteSegment, SegmentData, SegmentMetadata, StorageError};
 use corelog_ring::runtime;
 use futures_lite::future::or;
 use std::future::ready;
@@ -25,12 +27,14 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const FAILED_UPLOADS_MAX: usize = 4;
 /// With a lower `segment.bytes`, a GiB takes more than four times the writes that it needs.
 const SMALL_SEGMENT_BYTES: u32 = 16 << 20;
+const DISK_IS_HUNG: &str = "the disk of the log does not respond";
 
 /// A segment that its leader has chosen.
 struct Upload {
     id: TopicIdPartition,
     topic: Arc<str>,
     source: UploadSource,
+    disk: DirHealth,
     /// The topic's `segment.bytes`.
     segment_bytes: u32,
     /// The leader epoch, and the log's generation.
@@ -52,8 +56,8 @@ fn choose(logs: &RemoteLogs, partition: &Partition) -> Option<Upload> {
         (leads || has_skipped_records(log, segments)).then_some(())?;
         log.next_upload(last_stable).filter(|_| !log.is_upload_delayed(corelog_ring::clock::now().wall))
     })?;
-    let segment_bytes = partition.with_log(|log| log.config().segment_bytes);
-    Some(Upload { id: partition.id, topic: partition.name.topic.clone(), source, segment_bytes, chosen_in })
+    let (segment_bytes, disk) = partition.with_log(|log| (log.config().segment_bytes, log.health().clone()));
+    Some(Upload { id: partition.id, topic: partition.name.topic.clone(), source, disk, segment_bytes, chosen_in })
 }
 
 fn warn_of_small_segments(Upload { topic, segment_bytes, .. }: &Upload) {
@@ -74,14 +78,17 @@ impl Manager {
         self.metadata.catch_up(id).await?;
         let shared = logs.clone();
         let chosen = on_owner(shard, id, move |_, partition| ready(choose(&shared, &partition))).await;
-        let Some(upload) = chosen.flatten() else { return Ok(false) };
+        // All disks share the workers.
+        let Some(upload) = chosen.flatten().filter(|it| !it.disk.is_hung()) else { return Ok(false) };
         self.delete_failed_uploads(id, upload.source.start).await?;
         let rate = || shard.live().remote_log.copy_rate;
         logs.copy_quota.until_allowed(rate).await;
         logs.copy_quota.charge(upload.source.size.into(), rate());
 
         self.metadata.require_owner(self.metadata.check_interval()).await?;
-        let (files, upload) = runtime::Disk::of(&upload.source.dir).run(move || (upload.source.read(), upload)).await;
+        let disk = upload.disk.clone();
+        let read = runtime::Disk::of(&upload.source.dir).run(move || (upload.source.read(), upload));
+        let (files, upload) = unless_hung(&disk, read).await.ok_or(DISK_IS_HUNG)?;
         if !self.is_wanted(&upload).await {
             return Ok(false);
         }
@@ -212,6 +219,9 @@ impl Manager {
                 runtime::sleep(LEADER_CHECK_INTERVAL).await;
                 if !self.is_wanted(upload).await {
                     return None;
+                }
+                if upload.disk.is_hung() {
+                    return Some(Err(StorageError::new(ErrorKind::Unavailable, DISK_IS_HUNG)));
                 }
             }
         };

@@ -2,7 +2,7 @@
 //! the owner. `corelog_remote_storage::ownership` has the rules.
 
 use super::metadata::Metadata;
-use super::online_dirs;
+use crate::shard::hung_disks::unless_hung;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_base::{Instant, Uuid};
 use corelog_log_dirs::remote_owner::OwnerFile;
@@ -243,16 +243,19 @@ impl Metadata {
         if ownership.is_settled() || settled < self.shard.with_image(replicas) {
             return;
         }
-        let (dirs, file) = (online_dirs(&self.shard), OwnerFile { is_restored: false, ..file });
-        let write = move || dirs.iter().try_for_each(|dir| file.write(dir)).map(|()| file);
-        match runtime::blocking(write).await {
-            Ok(file) => {
-                let mut state = ownership.state();
-                (state.file, state.is_saved) = (Some(file), true);
+        let file = OwnerFile { is_restored: false, ..file };
+        for dir in self.shard.shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed()) {
+            if dir.health().is_hung() {
+                return;
             }
-            Err(error) => {
-                tracing::warn!(%error, "cannot record the object store's owner in the log directories; retrying")
+            let (path, file) = (dir.path().to_owned(), file.clone());
+            let write = runtime::Disk::of(&path).run(move || file.write(&path));
+            let Some(written) = unless_hung(dir.health(), write).await else { return };
+            if let Err(error) = written {
+                return tracing::warn!(%error, "cannot record the object store's owner in the log directories; retrying");
             }
         }
+        let mut state = ownership.state();
+        (state.file, state.is_saved) = (Some(file), true);
     }
 }
