@@ -14,6 +14,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// A healthy disk has a short backlog at each roll, which is not worth a copy.
 const UNCOPIED_BYTES_MAX: usize = 4 << 20;
+/// A small batch can keep a large frame.
+const UNCOPIED_BATCHES_MAX: usize = 16;
 /// The backlogs of all log directories take one such part of the memory.
 const MEMORY_PARTS: usize = 8;
 const HELD_CONNECTION_BYTES: usize = 1 << 20;
@@ -44,7 +46,11 @@ impl Partition {
         if dirs.len() < 2 || records.is_empty() {
             return true;
         }
-        let state = self.state.borrow();
+        let (is_queued, state) = (self.has_queued_appends(), self.state.borrow());
+        // Such a batch waits for the CPU that checks it, and must not take the disk's share from other partitions.
+        if is_queued && state.log.is_idle() {
+            return true;
+        }
         let dir = state.log.health();
         !dir.has_waiting_writes() || charge(dir, records, share_of_each(dirs))
     }
@@ -66,7 +72,7 @@ fn charge(dir: &DirHealth, records: &mut Bytes, bytes_max: usize) -> bool {
         return false;
     }
     let before = dir.backlog_bytes().fetch_add(records.len(), Relaxed);
-    let kept = if before < UNCOPIED_BYTES_MAX.min(bytes_max / 2) {
+    let kept = if before < UNCOPIED_BYTES_MAX.min(bytes_max / 2).min(UNCOPIED_BATCHES_MAX * records.len()) {
         std::mem::take(records)
     } else {
         Bytes::copy_from_slice(records)
@@ -78,6 +84,14 @@ fn charge(dir: &DirHealth, records: &mut Bytes, bytes_max: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn small_batches_keep_few_frames() {
+        let (dir, frames) = (DirHealth::default(), Vec::from_iter((0..100).map(|n| Bytes::from(vec![n; 1000]))));
+        let mut batches = Vec::from_iter(frames.iter().map(|frame| frame.slice(..100)));
+        assert!(batches.iter_mut().all(|records| charge(&dir, records, 10 << 20)));
+        assert_eq!(frames.iter().filter(|frame| !frame.is_unique()).count(), UNCOPIED_BATCHES_MAX);
+    }
 
     #[test]
     fn a_backlog_keeps_few_frames_and_is_bounded_until_it_is_written() {
