@@ -9,7 +9,7 @@ import uuid
 import pytest
 
 from compat.differential.batches import batch
-from harness.observe import ADMIN, eventually, metric
+from harness.observe import ADMIN, eventually, get, metric
 from harness.wire import Connection
 
 pytestmark = [pytest.mark.corelog, pytest.mark.basic]
@@ -100,6 +100,7 @@ def test_a_flood_of_producer_ids_spares_known_producers_and_other_partitions_and
     with Connection(broker.restart(corelog_state_max_bytes=1000).address) as connection:
         eventually(lambda: produce(connection, count - 1, sequence=1) == 0, "a known producer")
         assert produce(connection, count + 1, partition=1) == THROTTLED
+        assert all(word in get(broker, "/health")[1] for word in ('"degraded"', '"producers"'))
         eventually(lambda: commit(connection, "g") == {0}, "a known group")
     assert used(broker, "producers") == held
 

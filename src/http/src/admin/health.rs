@@ -4,6 +4,7 @@
 use super::{Admin, Phase};
 use corelog_base::BrokerId;
 use corelog_base::services::ServiceKind;
+use corelog_base::state_budget::{Claim, StateBudget, StateKind};
 use corelog_cluster::health::{VoterView, Warning};
 use corelog_metadata::MetadataImage;
 use corelog_ring::runtime;
@@ -47,6 +48,14 @@ impl Status {
     }
 }
 
+/// The kinds of client state that have refused some and are still nearly full. Clients work without the other kinds.
+fn full_state_kinds(state: &StateBudget) -> Vec<&'static str> {
+    use StateKind::{Groups, Offsets, Producers, Share, Transactions};
+    let is_full =
+        |kind: &StateKind| state.of(*kind).refusals() > 0 && state.of(*kind).check(Claim::New, 1 << 10).is_err();
+    [Groups, Offsets, Producers, Transactions, Share].into_iter().filter(is_full).map(StateKind::name).collect()
+}
+
 /// Whether clients are served and some log directory takes writes, and the report.
 pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     let (node, monitor) = (&admin.node, admin.node.monitor());
@@ -81,7 +90,9 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     let (remote, failed_services) = (monitor.remote_storage(), monitor.failed_services());
     let strays = node.shared().stray_logs.summary(FAULTS_LISTED_MAX);
     let log_warnings = node.shared().log_warnings.sample(FAULTS_LISTED_MAX);
+    let full_state = full_state_kinds(&node.shared().state_budget);
     let has_problem = fault_count > 0
+        || !full_state.is_empty()
         || !log_warnings.is_empty()
         || strays.with_missing_records > 0
         || !strays.dirs_over_limit.is_empty()
@@ -107,6 +118,9 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     }
     if !log_warnings.is_empty() {
         report["log_warnings"] = log_warnings.iter().map(log_warning_json).collect();
+    }
+    if !full_state.is_empty() {
+        report["full_state_kinds"] = full_state.into();
     }
     if strays.count > 0 {
         report["stray_logs"] = strays_json(&strays);
