@@ -60,6 +60,11 @@ impl Sessions {
         self.of(broker).is_some_and(|session| now < session.expires)
     }
 
+    /// Whether it has registered with this controller, and has sent no heartbeat yet.
+    pub fn awaits_first_heartbeat(&self, broker: &BrokerRegistration) -> bool {
+        self.of(broker).is_none()
+    }
+
     pub fn last_contacts(&self) -> impl Iterator<Item = (BrokerId, Instant)> {
         self.by_broker.iter().map(|(id, session)| (*id, session.last_contact))
     }

@@ -53,8 +53,9 @@ impl Leaderless {
                 Some(_) if !reports_log_ends(image, id) => Log::NeverReported,
                 Some(broker) if broker.is_active() => self.answer(image, id).unwrap_or(Log::Asked),
                 Some(broker) if sessions.is_alive(broker, now) => Log::Starting,
-                // After a restore no broker has registered yet, and the other replicas begin empty.
-                None if standing(&self.state, id) != Standing::Other => Log::Starting,
+                Some(broker) if !sessions.awaits_first_heartbeat(broker) => Log::Away,
+                // After a restore it may not even have registered yet, and the other replicas begin empty.
+                _ if standing(&self.state, id) != Standing::Other => Log::Starting,
                 _ => Log::Away,
             };
             Replica {
