@@ -39,6 +39,8 @@ impl Shard {
             let is_replica = registration.replicas.contains(&node);
             reassigned.extend((!is_replica).then(|| (id, name.clone())));
             match self.partition(&id) {
+                // It is deleted below. With the new leader epoch, its fetches could count for a later assignment.
+                Some(partition) if !is_replica && partition.follows().is_some() => {}
                 Some(partition) => self.replication.apply_registration(self, &partition, registration),
                 None if !is_replica || (self.is_member() && self.replicas.is_offline(&id)) => {}
                 None => gained.push((id, name, registration)),
