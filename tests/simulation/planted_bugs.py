@@ -95,7 +95,7 @@ BUGS = [
         "retention trusts the time index",
         "retention",
         "log/src/removal/retention.rs",
-        "SegmentTime::confirm(&self.dir, base, size)",
+        "SegmentTime::confirm(&self.dir, base, size, end)",
         "Ok(indexed)",
     ),
     Bug(

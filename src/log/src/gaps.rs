@@ -40,8 +40,10 @@ pub struct GapHistory {
     pub copied_before: Offset,
     /// The log is a copy of one that was compacted up to here, so it needs no earlier tombstone.
     pub source_compacted_before: Offset,
-    /// The log may have keys that were deleted, or lack values. Only an operator resets this.
+    /// The log may have keys that were deleted, lack values, or have wrong transaction indexes. Only an operator resets this.
     pub may_differ: bool,
+    /// Implies `may_differ`: transactions were replayed without the batches of a hole, so the indexes may be wrong for those.
+    pub has_doubtful_aborts: bool,
     /// Of the expired tombstones and markers that the last compaction kept for an absent replica.
     pub held_bytes: u64,
     /// The base offsets and sizes of the segments before `compacted_before`, as the last compaction left them.
@@ -100,6 +102,7 @@ static NO_GAPS: GapHistory = GapHistory {
     copied_before: Offset::ZERO,
     source_compacted_before: Offset::ZERO,
     may_differ: false,
+    has_doubtful_aborts: false,
     held_bytes: 0,
     segments: Vec::new(),
     unconfirmed_from: None,
@@ -159,6 +162,18 @@ impl GapHistory {
         }
     }
 
+    pub(crate) fn with_doubtful_aborts(&self) -> Self {
+        Self { may_differ: true, has_doubtful_aborts: true, ..self.clone() }
+    }
+
+    /// The offsets from `end` on will have other records.
+    pub fn truncate(&mut self, end: Offset) {
+        self.compacted_before = self.compacted_before.min(end);
+        self.tombstones_removed_before = self.tombstones_removed_before.min(end);
+        self.lost.retain(|lost| lost.start < end);
+        self.lost.iter_mut().for_each(|lost| lost.end = lost.end.min(end));
+    }
+
     /// For when something other than compaction has changed the segments.
     pub fn forget_sizes(&mut self) {
         self.segments.iter_mut().for_each(|(_, size)| *size = 0);
@@ -176,6 +191,11 @@ impl GapHistory {
     /// Whether a repair has given up all of `offsets`.
     pub fn is_lost(&self, offsets: &Range<Offset>) -> bool {
         self.lost.iter().any(|lost| lost.start <= offsets.start && offsets.end <= lost.end)
+    }
+
+    /// Where the first range begins that was given up and ends after `offset`.
+    pub fn next_loss(&self, offset: Offset) -> Option<Offset> {
+        self.lost.iter().filter(|lost| lost.end > offset).map(|lost| lost.start).min()
     }
 
     /// Whether compaction or a finished repair accounts for these missing offsets.
@@ -217,6 +237,7 @@ impl GapHistory {
             copied_before,
             source_compacted_before,
             may_differ,
+            has_doubtful_aborts,
             held_bytes,
             segments,
             lost,
@@ -227,7 +248,8 @@ impl GapHistory {
             format!("{compacted_before} {tombstones_removed_before} {copied_before} {source_compacted_before}");
         let lost = String::from_iter(lost.iter().map(|range| format!("{} {}\n", range.start, range.end)));
         let bases = String::from_iter(segments.iter().map(|(base, size)| format!(" {base} {size}")));
-        let (may_differ, unconfirmed) = (u8::from(*may_differ), unconfirmed_from.unwrap_or(Offset(-1)));
+        let (may_differ, unconfirmed) =
+            (if *has_doubtful_aborts { 2 } else { u8::from(*may_differ) }, unconfirmed_from.unwrap_or(Offset(-1)));
         let state = format!("{may_differ} {held_bytes} {unconfirmed} {unaccepted_loss_before}");
         let body = format!("1\n{offsets} {state}\n{}{bases}\n{lost}", segments.len());
         format!("{:08x}\n{body}", crc32c::crc32c(body.as_bytes()))
@@ -254,6 +276,7 @@ impl GapHistory {
             copied_before: Offset(copied),
             source_compacted_before: Offset(source),
             may_differ: may_differ != 0,
+            has_doubtful_aborts: may_differ == 2,
             held_bytes: held.try_into().ok()?,
             segments: segments.chunks_exact(2).map(|pair| (Offset(pair[0]), pair[1] as u64)).collect(),
             unconfirmed_from: (unconfirmed >= 0).then_some(Offset(unconfirmed)),

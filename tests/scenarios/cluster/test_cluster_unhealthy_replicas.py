@@ -313,6 +313,47 @@ def test_a_follower_finds_missing_records_that_nobody_reads(cluster, damage):
     wait_for_repair(cluster, f"unread-{damage}")
 
 
+def test_a_follower_repairs_an_active_segment_that_was_deleted(cluster):
+    with_segments(cluster, "unlinked", replicas=[2, 1])[-1].unlink()
+    repaired = metric(cluster[1], "corelog_replica_repaired_bytes_total")
+    for value in RECORDS:
+        write(cluster, "unlinked", value)
+    wait_for(lambda: metric(cluster[1], "corelog_replica_repaired_bytes_total") > repaired, "the repair", 60)
+    wait_for_repair(cluster, "unlinked")
+
+
+def test_one_of_two_replicas_with_wrong_leader_epochs_is_rebuilt_only_on_order(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG]).start()
+    segments = with_segments(cluster, "t", replicas=[1, 2])
+    cluster.move_leader("t", 2)
+    write(cluster, "t", b"next epoch")
+    cluster[1].stop()
+    segments[1].unlink()
+    epochs = segments[0].with_name("leader-epoch-checkpoint")
+    epochs.write_text(epochs.read_text().replace(f" {len(RECORDS)}\n", " 1\n"))
+    cluster[1].start()
+    wait_for(lambda: "two other replicas" in str(health(cluster[1])), "the warning", 60)
+    assert metric(cluster[1], "corelog_replica_rebuilds_total") == 0
+    replica(cluster[1], "--rebuild", "t-0")
+    wait_for_repair(cluster, "t")
+
+
+def test_an_accepted_loss_does_not_pass_for_compaction(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG]).start()
+    segments = with_segments(cluster, "t", replicas=[1, 2])
+    cluster[2].stop()
+    cluster[1].stop()
+    segments[1].unlink()
+    (cluster[1].data / "cleaner-offset-checkpoint").write_text("0\n1\nt 0 6\n")
+    cluster[1].start()
+    wait_for(lambda: "awaiting_replica" in str(health(cluster[1])), "the repair waits", 30)
+    replica(cluster[1], "--accept", "t-0")
+    wait_for(lambda: not health(cluster[1])["replica_faults"], "the repair ends", 60)
+    cluster.start().wait_for_isr("t")
+    refusal = replica(cluster[2], "--rebuild", "t-0", "--discard", check=False).err
+    wait_for(lambda: "the leader lacks offset 2" in refusal + str(health(cluster[2])), lambda: f"a refusal: {refusal}", 30)
+
+
 def test_a_log_is_discarded_only_if_the_leader_has_its_records(make_cluster):
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG]).start()
     overwrite(with_segments(cluster, "last-copy", replicas=[1, 2])[1], 1000, b"damage")

@@ -39,6 +39,7 @@ pub struct FlushJob {
     old_marker: Option<Marker>,
     /// The one to create for the active segment. Cleared if there is no space for it.
     new_marker: Cell<Option<Marker>>,
+    missing: Cell<Option<Offset>>,
 }
 
 impl Log {
@@ -104,6 +105,7 @@ impl Log {
             is_awaited: self.config.flush_messages != i64::MAX,
             old_marker,
             new_marker: Cell::new(new_marker),
+            missing: Cell::new(None),
         })
     }
 
@@ -167,6 +169,11 @@ impl FlushJob {
         !self.closed.is_empty()
     }
 
+    /// After the flush: a closed segment whose file was deleted while it was open.
+    pub fn missing_segment(&self) -> Option<Offset> {
+        self.missing.get()
+    }
+
     /// Performs the flush.
     pub async fn run(&self) -> io::Result<()> {
         if !self.written.is_empty() || !self.paths.is_empty() || self.sync_dir {
@@ -177,10 +184,13 @@ impl FlushJob {
                     if job.sync_dir {
                         sync_partition_dir(&job.dir, job.created)?;
                     }
-                    Ok(job.new_marker.get())
+                    let missing = job.closed.iter().find(|base| !fs::exists(&FileKind::Log.path(&job.dir, **base)));
+                    Ok((job.new_marker.get(), missing.copied()))
                 })
                 .await;
-            self.new_marker.set(synced?);
+            let (marker, missing) = synced?;
+            self.new_marker.set(marker);
+            self.missing.set(missing);
         }
         match &self.active {
             Some(file) => file.fdatasync_on(file.disk().awaited(self.is_awaited)).await,

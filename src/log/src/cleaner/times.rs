@@ -22,7 +22,7 @@ impl SegmentTimes for FileTimes {
         let indexed = indexed_time(&self.0, segment.base).map_or(modified, |entry| entry.timestamp);
         // No checksum covers the index, so it alone does not make a recent file old.
         if indexed <= horizon && horizon < modified {
-            return SegmentTime::confirm(&self.0, segment.base, segment.size).map(|time| time.latest());
+            return SegmentTime::confirm(&self.0, segment.base, segment.size, segment.base).map(|time| time.latest());
         }
         Ok(indexed)
     }

@@ -54,6 +54,8 @@ pub enum Read {
 #[derive(Clone, Debug)]
 pub(crate) struct SegmentView {
     pub base: Offset,
+    /// No intact batch reaches this offset.
+    end: Offset,
     file: Option<File>,
     /// Bytes that may be read.
     pub size: u32,
@@ -67,6 +69,7 @@ impl SegmentView {
     pub(crate) fn of(segment: &Segment, dir: &Arc<Path>, suspects: &Suspects) -> Self {
         Self {
             base: segment.base,
+            end: segment.written.next,
             file: segment.file.clone(),
             size: segment.written.size,
             entries_on_disk: segment.offset_index.entries_on_disk(),
@@ -87,7 +90,7 @@ impl SegmentView {
             return Ok(file.clone());
         }
         let path = self.path_of(FileKind::Log);
-        let file = Disk::of(&path).run_read(move || open_even_if_deleted(&path, OpenMode::ReadWrite)).await?;
+        let file = Disk::of(&path).run_lookup(move || open_even_if_deleted(&path, OpenMode::ReadWrite)).await?;
         self.file = Some(file.clone());
         Ok(file)
     }
@@ -129,7 +132,7 @@ impl SegmentView {
     /// `None` if the file is gone. It is then rebuilt.
     pub(crate) async fn open_index(&self, kind: FileKind) -> io::Result<Option<File>> {
         let path = self.path_of(kind);
-        match Disk::of(&path).run_read(move || open_even_if_deleted(&path, OpenMode::Read)).await {
+        match Disk::of(&path).run_lookup(move || open_even_if_deleted(&path, OpenMode::Read)).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.suspects.add(self.base);
                 Ok(None)
@@ -157,6 +160,15 @@ impl SegmentView {
                 "the index does not match its segment; reads scan the segment until the index is rebuilt"
             );
         }
+    }
+
+    /// A batch with too high an offset must not pass for one that is not committed yet: readers would wait for ever.
+    fn check_end(&self, batch: BatchPlace) -> io::Result<()> {
+        if batch.last < self.end {
+            return Ok(());
+        }
+        let why = format!("the batch at position {} of segment {} has too high an offset", batch.position, self.base);
+        Err(io::Error::new(io::ErrorKind::InvalidData, why))
     }
 
     /// The first batch at or after `position` whose last offset is not before `offset`.
@@ -368,6 +380,7 @@ impl ReadLookup {
                 continue;
             }
             if first.base >= self.upto {
+                view.check_end(first)?;
                 break;
             }
             return self.plan(view, first, i == 0).await;
@@ -384,6 +397,7 @@ impl ReadLookup {
         let whole = (view.size, None);
         let (limit, next) = match self.limit.filter(|_| expected) {
             Some((limit, next)) => (limit, Some(next)),
+            None if self.upto >= view.end => whole,
             // So little may be read that the end of what may be seen does not matter, if it is further away.
             None => {
                 let start = view.floor(self.upto, if expected { self.upto_tail } else { None }).await?;
@@ -394,6 +408,9 @@ impl ReadLookup {
             }
         };
         let available = limit.saturating_sub(first.position);
+        if available == 0 {
+            view.check_end(first)?;
+        }
         let len = available.min(max);
         let file = view.file().await?;
         let next_offset = next.filter(|_| len == available);

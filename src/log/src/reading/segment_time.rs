@@ -13,9 +13,11 @@ use std::path::Path;
 pub(crate) struct SegmentTime {
     /// Of the intact batches.
     pub largest: Option<TimeEntry>,
-    /// When the file was written, if a batch is damaged or none has a timestamp.
+    /// When the file was written, if a batch is damaged or missing, or none has a timestamp.
     pub modified: Option<TimestampMs>,
     pub is_index_wrong: bool,
+    /// Its last records are missing, and other replicas may have them.
+    pub is_short: bool,
 }
 
 impl SegmentTime {
@@ -24,7 +26,8 @@ impl SegmentTime {
     }
 
     /// Reads the batches from the one that the time index names as the latest, or all if that is wrong.
-    pub fn confirm(dir: &Path, base: Offset, size: u32) -> io::Result<Self> {
+    /// They should reach the offset `end`.
+    pub fn confirm(dir: &Path, base: Offset, size: u32, end: Offset) -> io::Result<Self> {
         let path = FileKind::Log.path(dir, base);
         let (file, indexed) = (File::open(&path, OpenMode::Read)?, indexed_time(dir, base));
         let offset_index = fs::read(&FileKind::OffsetIndex.path(dir, base)).unwrap_or_default();
@@ -37,12 +40,13 @@ impl SegmentTime {
                 let timestamp = batch.max_timestamp;
                 has_indexed |=
                     indexed.is_some_and(|it| it.timestamp == timestamp && batch.offsets.contains(&it.offset));
+                found.is_short = batch.offsets.end < end;
                 intact_bytes += batch.bytes.end - batch.bytes.start;
                 if timestamp > found.latest() {
                     found.largest = Some(TimeEntry { timestamp, offset: batch.offsets.end.plus(-1) });
                 }
             }
-            let is_intact = from + intact_bytes == u64::from(size);
+            let is_intact = from + intact_bytes == u64::from(size) && !found.is_short;
             if (has_indexed && is_intact) || std::mem::take(&mut from) == 0 {
                 found.is_index_wrong =
                     is_intact && indexed.map(|it| it.timestamp) != found.largest.map(|it| it.timestamp);

@@ -113,14 +113,14 @@ impl UnrecoveredLog {
     /// [`Self::recover`]; `checked` is told of bytes as they are read, a piece at a time. An error it gives ends the recovery,
     /// which the next one begins again.
     pub fn recover_telling(
-        self,
+        mut self,
         recovery: Recovery,
         now: Now,
         checked: &dyn Fn(u64) -> io::Result<()>,
     ) -> io::Result<Log> {
         let on_disk = load_epochs(&self.dir)?;
         let mut epochs = on_disk.clone().unwrap_or_default();
-        let (mut segments, is_damaged) = load_segments(&self, recovery, &mut epochs, now.wall, checked)?;
+        let (mut segments, damage) = load_segments(&self, recovery, &mut epochs, now.wall, checked)?;
         // Without the file, only the segments that were just checked have given their epochs.
         let lacks_epoch_file = on_disk.as_ref().is_some_and(|it| it.entries().is_empty())
             && segments.iter().any(|segment| segment.written.size > 0)
@@ -160,6 +160,16 @@ impl UnrecoveredLog {
             );
         }
         producers.recovered(now);
+        // The hole may have the first records of a transaction that is still open.
+        let may_lack_transaction = self.has_other_replicas()
+            && snapshots.is_empty()
+            && producers.iter().any(|(_, producer)| producer.coordinator_epoch >= 0)
+            && (damage.has_hole || fs::exists(&self.dir.join(super::loss::DAMAGE_MARKER)));
+        if may_lack_transaction || damage.has_doubtful_aborts {
+            self.gaps = self.gaps.with_doubtful_aborts();
+            // A full disk must not fail the start.
+            drop(self.gaps.write(&self.dir));
+        }
         txn_rebuild::restore(&self.dir, segments.make_contiguous(), &snapshots)?;
         // Its directory was not made durable either: nobody wrote to it before the last stop, or the broker was killed.
         let never_flushed = recovery.recovery_point == Offset::ZERO && (end == Offset::ZERO || !recovery.clean);
@@ -192,7 +202,7 @@ impl UnrecoveredLog {
             hints: Hints::default(),
             suspects: Suspects::default(),
             used: false,
-            is_damaged,
+            is_damaged: damage.has_hole,
             emptied: emptied.map(|epoch| Box::new(EpochEnd { epoch, end_offset: end })),
             offline: false,
             is_inconsistent: false,
@@ -202,6 +212,10 @@ impl UnrecoveredLog {
         log.check_invariants();
         log.flush_recovered()?;
         Ok(log)
+    }
+
+    pub(super) fn has_other_replicas(&self) -> bool {
+        self.can_be_repaired && !self.is_only_copy
     }
 
     /// For a log that ends before its log start offset, as after a power cut. Returns where the empty log begins.

@@ -42,20 +42,38 @@ struct Loader<'a> {
     splits: usize,
     /// The gap before this segment was inside the previous one.
     last_overflow: Option<Offset>,
+    /// Where the latest gap begins that a repair may fill.
+    last_hole: Option<Offset>,
 }
 
-/// Returns the segments, and whether flushed records are missing between them.
+/// What recovery has found missing.
+pub(super) struct Damage {
+    /// Flushed records are missing between the segments.
+    pub has_hole: bool,
+    /// A transaction index was rebuilt without the batches of a hole.
+    pub has_doubtful_aborts: bool,
+}
+
 pub(super) fn load_segments(
     log: &UnrecoveredLog,
     recovery: Recovery,
     epochs: &mut Epochs,
     now: TimestampMs,
     progress: &dyn Fn(u64) -> io::Result<()>,
-) -> io::Result<(VecDeque<Segment>, bool)> {
+) -> io::Result<(VecDeque<Segment>, Damage)> {
     let kept = Remover::new(&log.dir, &log.partition, Disposal::Keep(Cause::Damage));
     let snapshots = Vec::from_iter(log.found.snapshots.iter().copied());
-    let mut loader =
-        Loader { log, recovery, rest: log.found.segments.clone(), snapshots, kept, splits: 0, last_overflow: None };
+    let mut loader = Loader {
+        log,
+        recovery,
+        rest: log.found.segments.clone(),
+        snapshots,
+        kept,
+        splits: 0,
+        last_overflow: None,
+        last_hole: None,
+    };
+    let mut has_doubtful_aborts = false;
     // Most logs have one segment, and the first push would reserve four.
     let mut segments = VecDeque::with_capacity(loader.rest.len().max(1));
     // `gap_after` counts the segments before the first gap that compaction does not explain.
@@ -94,6 +112,14 @@ pub(super) fn load_segments(
             }
         }
         disposal.map_or(Ok(()), |disposal| loader.cut(&checked.segment, disposal))?;
+        if loader.has_doubtful_abort(&checked.segment)? && !std::mem::replace(&mut has_doubtful_aborts, true) {
+            // The new index removes the evidence. A full disk must not fail the start.
+            drop(log.gaps.with_doubtful_aborts().write(&log.dir));
+        }
+        if is_hole || (is_gap_flushed && !is_compacted) {
+            loader.last_hole = Some(end);
+        }
+        checked.segment.is_age_confirmed &= !is_gap_flushed;
         loader.write_indexes(&mut checked.segment, segments.make_contiguous(), has_hole || is_hole)?;
         last_gap_after = last_gap_after.filter(|_| checked.segment.written.size == 0);
         segments.push_back(checked.segment);
@@ -112,7 +138,7 @@ pub(super) fn load_segments(
         }
     }
     // Other replicas can tell whether records are missing there.
-    has_hole |= has_doubtful_gap && log.can_be_repaired && !log.is_only_copy;
+    has_hole |= has_doubtful_gap && log.has_other_replicas();
     // Compaction keeps the last offset. No follower could reach the end of a log that ends in a gap, and so none could join the ISR.
     let later = segments.drain(gap_after.or(last_gap_after).unwrap_or(segments.len())..).map(|segment| segment.base);
     let later = Vec::from_iter(later.chain(loader.rest.keys().copied()));
@@ -123,7 +149,7 @@ pub(super) fn load_segments(
         );
     }
     later.into_iter().rev().try_for_each(|base| loader.kept.remove_segment(base))?;
-    Ok((segments, has_hole))
+    Ok((segments, Damage { has_hole, has_doubtful_aborts }))
 }
 
 impl Loader<'_> {
@@ -151,7 +177,7 @@ impl Loader<'_> {
         epochs: &Epochs,
         now: TimestampMs,
     ) -> io::Result<Option<Segment>> {
-        let latest_epoch = epochs.latest().filter(|_| self.log.can_be_repaired && !self.log.is_only_copy);
+        let latest_epoch = epochs.latest().filter(|_| self.log.has_other_replicas());
         match self.next_base() {
             next if self.recovery.must_check(next) || !index_files_sound(found) => Ok(None),
             Some(next) => Ok(Some(closed_segment(base, found, next))),
@@ -159,6 +185,18 @@ impl Loader<'_> {
             None => Ok(load_active(&self.log.dir, base, found, latest_epoch, now)?
                 .filter(|active| [Offset::ZERO, active.written.next].contains(&self.recovery.recovery_point))),
         }
+    }
+
+    /// Whether an aborted transaction may begin in a hole, and neither a snapshot nor the old index says where.
+    fn has_doubtful_abort(&self, segment: &Segment) -> io::Result<bool> {
+        let is_covered = |hole| self.snapshots.iter().any(|offset| hole < *offset && *offset <= segment.base);
+        // Empty and compacted transactions have no entry, so a whole index is trusted. The segment may be split from another.
+        let found = self.log.found.segments.range(..=segment.base).next_back().and_then(|(_, found)| found.txn_index);
+        Ok(self.log.has_other_replicas()
+            && found.is_none_or(|len| len == 0 || len % txn_index::ENTRY_LEN as u64 != 0)
+            && segment.txn_index == TxnIndexState::Stale
+            && self.last_hole.is_some_and(|hole| !is_covered(hole))
+            && txn_rebuild::has_abort_marker(&self.log.dir, segment)?)
     }
 
     /// The next start trusts a flushed segment that has an offset index, so that is written last, after the others are durable.

@@ -1,6 +1,6 @@
 //! Loads transaction indexes at startup, and rebuilds those of recovered segments. Blocking.
 
-use crate::appending::append::replay_producer;
+use crate::appending::append::{marker_of, replay_producer};
 use crate::format::files::FileKind;
 use crate::format::scan::Scanner;
 use crate::format::txn_index::{self, AbortedTxn};
@@ -60,6 +60,16 @@ pub(super) fn rebuild(
         Some(_) => fs::write_atomic(&path, &txn_index::encode(&aborted)),
         None => fs::write_replacing(&path, &txn_index::encode(&aborted)),
     }
+}
+
+pub(super) fn has_abort_marker(dir: &Path, segment: &Segment) -> io::Result<bool> {
+    let mut scanner = Scanner::open(&segment.path(dir), segment.written.size)?;
+    while let Some(Ok(batch)) = scanner.next()? {
+        if batch.whole.as_ref().and_then(marker_of).is_some_and(|(marker, _)| !marker.commit) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// A malformed index has no entries.

@@ -64,8 +64,8 @@ pub struct Age {
 #[derive(Debug)]
 pub struct AgeLook {
     dir: Arc<Path>,
-    /// Base offset, size and time of creation, oldest first.
-    segments: Vec<(Offset, u32, TimestampMs)>,
+    /// Base offset, size, time of creation and expected end, oldest first.
+    segments: Vec<(Offset, u32, TimestampMs, Offset)>,
     /// A time index that names one of these times needs no confirmation yet. A segment that is not older ends the search.
     kept: Range<TimestampMs>,
 }
@@ -74,18 +74,18 @@ impl AgeLook {
     /// Reads them, as far as they matter. Blocking.
     pub fn run(self) -> io::Result<Vec<Age>> {
         let mut ages: Vec<Age> = Vec::new();
-        for &(base, size, created) in &self.segments {
+        for &(base, size, created, end) in &self.segments {
             let largest = indexed_time(&self.dir, base);
             let indexed = SegmentTime { largest, ..SegmentTime::default() };
             let is_confirmed = largest.is_none_or(|entry| !self.kept.contains(&entry.timestamp));
-            let time = match is_confirmed.then(|| SegmentTime::confirm(&self.dir, base, size)) {
+            let time = match is_confirmed.then(|| SegmentTime::confirm(&self.dir, base, size, end)) {
                 Some(Err(error)) if errno::is_lack_of_resources(&error) => return Err(error),
                 Some(time) => time.unwrap_or(SegmentTime { modified: Some(created), ..indexed }),
                 None => indexed,
             };
             let is_missing = !fs::exists(&FileKind::Log.path(&self.dir, base));
             ages.push(Age { base, size, time, is_confirmed, is_missing });
-            if !is_missing && time.latest() >= self.kept.start {
+            if !is_missing && !time.is_short && time.latest() >= self.kept.start {
                 break;
             }
         }
@@ -130,22 +130,27 @@ impl Log {
             let segment = &self.segments[*at];
             (known(*at).is_none() || !segment.is_age_confirmed) && (segment.written.size > 0 || *at != active)
         });
-        let segments = Vec::from_iter(
-            unknown.map(|at| &self.segments[at]).map(|it| (it.base, it.written.size, it.written.created)),
-        );
+        let segments = Vec::from_iter(unknown.map(|at| {
+            let (segment, next) = (&self.segments[at], self.segments.get(at + 1).map(|next| next.base));
+            let end = next.filter(|next| self.is_damaged() || *next > self.gaps().compacted_before);
+            (segment.base, segment.written.size, segment.written.created, end.unwrap_or_default())
+        }));
         let kept = oldest_kept..TimestampMs(now.wall.0.saturating_add(CLOCK_SKEW_MS));
         (!segments.is_empty()).then(|| AgeLook { dir: self.dir.clone(), segments, kept })
     }
 
     /// Takes what was read in the log's current generation.
     pub fn note_ages(&mut self, ages: &[Age]) {
-        for age in ages {
+        for age in ages.iter().rev() {
             let at = self.segment_index(age.base);
+            // A cut changes the file's time. The missing records expire with the next segment at the latest.
+            let limit = self.segments.get(at + 1).and_then(Segment::age).filter(|_| age.time.is_short);
+            let modified = age.time.modified.map(|time| time.min(limit.unwrap_or(time)));
             let (is_closed, segment) = (at + 1 < self.segments.len(), &mut self.segments[at]);
             if (segment.base, segment.written.size) != (age.base, age.size) {
                 continue;
             }
-            (segment.modified, segment.is_age_confirmed) = (age.time.modified, age.is_confirmed);
+            (segment.modified, segment.is_age_confirmed) = (modified, age.is_confirmed);
             match age.time.largest {
                 Some(largest) if is_closed => segment.written.max_time = largest,
                 // Appends own the active segment's largest timestamp.

@@ -116,6 +116,33 @@ fn aborted_records_stay_aborted_whichever_batch_of_a_closed_segment_is_damaged()
 }
 
 #[test]
+fn a_transaction_index_that_is_rebuilt_across_a_hole_makes_the_log_differ() {
+    for has_index in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        (0..2).for_each(|producer| abort(&mut log, producer));
+        log.roll(now());
+        append(&mut log, batch(1, 10, 0));
+        let (home, name) = (log.dir().to_owned(), log.partition().clone());
+        let path = |kind: FileKind| kind.path(&home, Offset::ZERO);
+        log.close().unwrap();
+        let mut bytes = std::fs::read(path(FileKind::Log)).unwrap();
+        let end: usize = batches(&bytes).take(3).map(|batch| batch.unwrap().bytes().len()).sum();
+        bytes[end - 1] ^= 1;
+        std::fs::write(path(FileKind::Log), bytes).unwrap();
+        std::fs::remove_file(path(FileKind::OffsetIndex)).unwrap();
+        if !has_index {
+            std::fs::remove_file(path(FileKind::TxnIndex)).unwrap();
+        }
+        for _ in 0..2 {
+            let mut found = crate::UnrecoveredLog::open(home.clone(), name.clone(), LogConfig::default()).unwrap();
+            found.can_be_repaired = true;
+            assert_eq!(found.recover(CLEAN, now()).unwrap().gaps().may_differ, !has_index);
+        }
+    }
+}
+
+#[test]
 fn without_snapshots_a_damaged_marker_leaves_no_transaction_open() {
     let damages: [fn(&mut Vec<u8>, usize); 3] = [
         |bytes, marker| bytes.truncate(marker),

@@ -51,6 +51,29 @@ fn retention_goes_by_the_batches_whatever_the_time_index_says() {
 }
 
 #[test]
+fn a_segment_that_has_lost_its_youngest_records_expires_with_the_next_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    append(&mut log, batch(1, 10, 0));
+    let kept = log.size_bytes();
+    for at in [500, 600] {
+        append(&mut log, batch(1, 10, at));
+        log.roll(now());
+    }
+    append(&mut log, batch(1, 10, 9000));
+    let [path, index] = [FileKind::Log, FileKind::OffsetIndex].map(|kind| kind.path(log.dir(), Offset::ZERO));
+    log.close().unwrap();
+    fs::File::options().write(true).open(path).unwrap().set_len(kept).unwrap();
+    fs::remove_file(index).unwrap();
+    // The first start rebuilds the time index, and the second trusts it.
+    for _ in 0..2 {
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        assert_eq!([1500, 1601].map(|ms| expired_after(&mut log, ms)), [0, 2]);
+        log.close().unwrap();
+    }
+}
+
+#[test]
 fn the_time_index_ends_with_the_largest_timestamp_after_a_flush_and_after_a_start_without_it() {
     let dir = tempfile::tempdir().unwrap();
     let reopen = || open(dir.path(), &LogConfig::default(), CLEAN);
@@ -286,5 +309,24 @@ fn a_compacted_segment_that_is_emptied_with_its_indexes_is_damage() {
             SEGMENT_FILES.iter().for_each(|kind| fs::write(kind.path(&path, Offset(5)), "").unwrap());
         });
         assert_eq!(loss, expected);
+    }
+}
+
+#[test]
+fn a_batch_with_too_high_an_offset_does_not_look_like_the_end_of_the_log() {
+    // In the base offset, and in the last offset delta.
+    for byte in [6, 25] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        (0..3).for_each(|at| _ = append(&mut log, batch(1, 10, at)));
+        log.roll(now());
+        append(&mut log, batch(1, 10, 3));
+        let path = log.file_of(Offset::ZERO);
+        log.close().unwrap();
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[byte] ^= 1;
+        fs::write(path, bytes).unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        assert!(read(&mut log, 0, 1 << 20, 2, true).is_err(), "byte {byte}");
     }
 }

@@ -117,3 +117,14 @@ fn a_file_of_version_0_is_read() {
     assert_eq!((gaps.compacted_before, gaps.may_differ, gaps.held_bytes), (Offset(50), false, 9));
     assert!(gaps.is_lost(&(Offset(3)..Offset(5))));
 }
+
+#[test]
+fn the_history_explains_no_gap_after_a_truncation() {
+    let mut gaps = GapHistory::default();
+    gaps.note_compaction(Offset(900), Offset(800));
+    gaps.note_lost(Offset(50)..Offset(500));
+    gaps.truncate(Offset(100));
+    assert_eq!(gaps.compaction(None).finished_before, Offset(100));
+    assert_eq!([0, 100].map(|from| gaps.explains(Offset(from)..Offset(from + 100))), [true, false]);
+    assert_eq!([0, 100].map(|from| gaps.next_loss(Offset(from))), [Some(Offset(50)), None]);
+}

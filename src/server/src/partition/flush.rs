@@ -42,6 +42,9 @@ impl Partition {
             let Some(job) = job else { return Ok(closed) };
             let result = job.run().await;
             closed |= job.closes_segments();
+            if let Some(base) = job.missing_segment() {
+                self.suspect(base..base.plus(1));
+            }
             self.state.borrow_mut().log.complete_flush(job, result)?;
             flushed();
             self.stored();

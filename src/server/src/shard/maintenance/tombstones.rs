@@ -84,7 +84,7 @@ pub(in crate::shard) fn compaction_of(shared: &SharedServices, partition: &Parti
 
 /// Tells the operator and the controller whether the log may differ from the other replicas.
 pub(in crate::shard) fn report_difference(shard: &Shard, partition: &Partition) {
-    const CAUSE: &str = "the log may have keys that were deleted, or lack values that other replicas have; \
+    const CAUSE: &str = "the log may serve deleted keys or aborted records, or lack values that other replicas have; \
                          `corelog replica` rebuilds or accepts it";
     let (warnings, name) = (&shard.shared.log_warnings, &partition.name);
     if !partition.with_log(|log| log.gaps().may_differ) {

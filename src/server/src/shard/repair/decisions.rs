@@ -13,6 +13,8 @@ pub(super) enum Obstacle {
     AbsentReplica,
     /// Something that passes by itself.
     Temporary,
+    /// The leader is away, or cannot tell.
+    SilentLeader,
     /// The disk has no room for the new segment.
     NoRoom,
     /// The source is less compacted, and its batches could bring back deleted or aborted records.
@@ -28,7 +30,10 @@ pub(super) enum Obstacle {
 impl Obstacle {
     /// Whether another replica may have the records, but this one cannot take them.
     pub fn needs_operator(self) -> bool {
-        matches!(self, Self::NoRoom | Self::UnsafeSource | Self::LeaderRefuses)
+        matches!(
+            self,
+            Self::SilentLeader | Self::NoRoom | Self::UnsafeSource | Self::LeaderRefuses | Self::NeedsRebuild
+        )
     }
 
     /// The cause of the warning `repair`.
@@ -40,11 +45,16 @@ impl Obstacle {
             ),
             Self::UnsafeSource => Some(
                 "the other replica's batches could bring back deleted or aborted records, so the repair waits until it \
-                 reports them compacted, which a Java broker never does. `corelog replica --rebuild` copies the leader's log",
+                 reports them compacted. That never ends for a Java broker, or if this log has lost its transaction indexes. \
+                 `corelog replica --rebuild` copies the leader's log",
             ),
             Self::LeaderRefuses => Some(
                 "the leader refuses the repair: the brokers may not READ the topic, or only its remote tier has the records. \
                  `corelog replica --rebuild` copies its log",
+            ),
+            Self::NeedsRebuild => Some(
+                "the log cannot be repaired in place, and is rebuilt unasked only if it is not compacted, its disk has room and \
+                 two other replicas are in sync. `corelog replica --rebuild` copies the leader's log",
             ),
             _ => None,
         }
@@ -97,8 +107,8 @@ impl<T> Search<T> {
             Offer::OtherEpochs { .. } if is_leader => return Err(Obstacle::Temporary),
             Offer::OtherEpochs { .. } | Offer::Nothing => None,
             // A follower that is behind may still have deleted keys.
-            Offer::Unknown if is_leader && self.may_be_compacted => return Err(Obstacle::Temporary),
-            Offer::Unknown if is_leader => Some(Obstacle::Temporary),
+            Offer::Unknown if is_leader && self.may_be_compacted => return Err(Obstacle::SilentLeader),
+            Offer::Unknown if is_leader => Some(Obstacle::SilentLeader),
             Offer::Refused if is_leader => Some(Obstacle::LeaderRefuses),
             Offer::Unknown | Offer::Refused => Some(Obstacle::AbsentReplica),
         };
@@ -148,7 +158,7 @@ mod tests {
             ([batches(20, 0), Nothing], Ok((None, true))),
             ([batches(12, 0), Unknown], Err(AbsentReplica)),
             ([Nothing, Refused], Err(AbsentReplica)),
-            ([Unknown, Nothing], Err(Temporary)),
+            ([Unknown, Nothing], Err(SilentLeader)),
             ([Refused, Nothing], Err(LeaderRefuses)),
             ([OtherEpochs { is_healthy: true }, batches(10, 0)], Err(NeedsRebuild)),
             ([OtherEpochs { is_healthy: false }, Nothing], Err(Temporary)),
@@ -162,12 +172,12 @@ mod tests {
         assert_eq!(search([batches(15, 15), Unknown], true, false), Ok((Some(0), false)));
         assert_eq!(search([batches(90, 20), Unknown], true, false), Ok((Some(0), false)));
         assert_eq!(search([batches(15, 14), Unknown], true, false), Err(AbsentReplica));
-        assert_eq!(search([Unknown, batches(10, 0)], true, false), Err(Temporary));
+        assert_eq!(search([Unknown, batches(10, 0)], true, false), Err(SilentLeader));
     }
 
     #[test]
     fn an_operator_ends_the_wait_for_an_absent_replica_but_not_for_the_leader() {
         assert_eq!(search([batches(12, 0), Unknown], false, true), Ok((Some(0), true)));
-        assert_eq!(search([Unknown, Nothing], false, true), Err(Temporary));
+        assert_eq!(search([Unknown, Nothing], false, true), Err(SilentLeader));
     }
 }

@@ -126,6 +126,12 @@ pub(super) fn is_only_replica(shard: &Shard, id: &TopicIdPartition) -> bool {
     shard.with_image(|image| image.partition(id).is_some_and(|it| it.replicas.len() == 1))
 }
 
+/// Whether the partition survives another fault without this replica's log.
+pub(super) fn is_dispensable(shard: &Shard, id: &TopicIdPartition) -> bool {
+    let is_other = |broker: &&_| **broker != shard.shared.identity.node_id;
+    shard.with_image(|image| image.partition(id).is_some_and(|it| it.isr.iter().filter(is_other).count() >= 2))
+}
+
 /// Whether `offset` is in a closed segment that neither the remote tier nor another replica has.
 fn is_only_copy_to_upload(shard: &Shard, partition: &Partition, offset: Offset) -> bool {
     let awaits_upload =

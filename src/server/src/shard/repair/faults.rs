@@ -26,6 +26,8 @@ pub struct FaultRecord {
     is_rebuilt: bool,
     /// What an operator has decided about this fault.
     order: Option<ReplicaOrder>,
+    /// Its log directory, and the bytes that the log has gained while compaction or uploads wait for its repair.
+    growth: (Option<usize>, u64),
 }
 
 /// See the module. Healthy replicas have no entry.
@@ -93,6 +95,17 @@ impl ReplicaFaults {
         self.records().entry(*id).and_modify(|record| record.order = Some(order));
     }
 
+    /// Returns the growth of the other logs in the log directory `dir`.
+    pub(super) fn note_growth(&self, id: &TopicIdPartition, dir: Option<usize>, bytes: u64) -> u64 {
+        let mut records = self.records();
+        records.entry(*id).and_modify(|record| record.growth = (dir, bytes));
+        records
+            .iter()
+            .filter(|(other, it)| *other != id && it.fault == ReplicaFault::AwaitingReplica && it.growth.0 == dir)
+            .map(|(_, it)| it.growth.1)
+            .sum()
+    }
+
     /// Changes the kind of an existing fault.
     pub(super) fn advance(&self, id: &TopicIdPartition, fault: ReplicaFault) {
         self.records().entry(*id).and_modify(|record| record.fault = fault);
@@ -106,7 +119,10 @@ pub fn set_fault(shard: &Shard, id: TopicIdPartition, name: &TopicPartition, fau
         return;
     }
     let is_rebuilt = records.remove(&id).is_some_and(|known| known.is_rebuilt);
-    records.insert(id, FaultRecord { name: name.clone(), fault, cause: cause.clone(), is_rebuilt, order: None });
+    records.insert(
+        id,
+        FaultRecord { name: name.clone(), fault, cause: cause.clone(), is_rebuilt, order: None, growth: (None, 0) },
+    );
     drop(records);
     let consequence = match fault {
         ReplicaFault::NoResources | ReplicaFault::Unopened => "the log cannot be opened; the replica is offline",

@@ -5,7 +5,7 @@
 mod fill;
 
 use super::decisions::Obstacle;
-use super::detection::is_only_replica;
+use super::detection::{is_dispensable, is_only_replica};
 use super::faults::{announce, clear_fault};
 use super::orders::ReplicaOrder;
 use crate::partition::{Gaps, Partition};
@@ -56,6 +56,8 @@ struct Repairer {
     lease: Lease,
     /// As it was before the repair lowered the cleaner's checkpoint.
     compaction: Compaction,
+    /// As it was before an operator accepted the log.
+    has_doubtful_aborts: bool,
     /// Of the log, when the repair began.
     initial_bytes: u64,
     /// The empty segment that stands for the rest of a long hole.
@@ -90,6 +92,7 @@ impl Repairer {
             name: partition.name.clone(),
             lease,
             compaction: compaction_of(&shard.shared, partition),
+            has_doubtful_aborts: partition.with_log(|log| log.gaps().has_doubtful_aborts),
             initial_bytes: partition.with_log(|log| log.size_bytes()),
             added_segment: Cell::new(None),
         }
@@ -125,6 +128,15 @@ impl Repairer {
         self.shard.image().partition(&self.id).is_some_and(|it| others.iter().all(|id| it.isr.contains(id)))
     }
 
+    /// Whether a rebuild would begin at once. Otherwise the log is better kept online.
+    async fn may_rebuild(&self) -> Result<bool, Obstacle> {
+        let (dirs, name) = (self.shard.shared.log_dirs.clone(), self.name.clone());
+        let is_compacted = self.partition()?.with_log(|log| log.config().compact);
+        Ok(!is_compacted
+            && is_dispensable(&self.shard, &self.id)
+            && dirs.disk_of(&name).run(move || dirs.has_room_to_rebuild(&name)).await.unwrap_or(false))
+    }
+
     async fn run(&self) -> Result<(), Obstacle> {
         let (shard, id) = (&self.shard, self.id);
         self.unless_ended(self.lease.granted()).await?;
@@ -153,14 +165,18 @@ impl Repairer {
         while let (Some(obstacle), took) = self.round(&mut pending).await? {
             self.note_pending(&pending)?;
             let (others, leader, is_last_leader) = self.replicas();
+            if obstacle == Obstacle::NeedsRebuild && leader.is_some() && self.may_rebuild().await? {
+                return self.advance(ReplicaFault::NeedsRebuild).and(Err(Obstacle::Ended));
+            }
+            // A segment that cannot even be surveyed has no holes to give up.
+            if obstacle == Obstacle::NeedsRebuild && self.is_loss_accepted() {
+                break;
+            }
             if let Some(advice) = obstacle.advice() {
                 self.shard.shared.log_warnings.set(WarningKind::Repair, self.id, &self.name, advice);
             }
             match obstacle {
                 _ if others.is_empty() => return Err(Obstacle::Ended),
-                Obstacle::NeedsRebuild if leader.is_some() => {
-                    return self.advance(ReplicaFault::NeedsRebuild).and(Err(Obstacle::Ended));
-                }
                 Obstacle::AbsentReplica if leader.is_some() || is_last_leader => {
                     self.advance(ReplicaFault::AwaitingReplica)?
                 }
@@ -199,13 +215,15 @@ impl Repairer {
         }
     }
 
-    /// Compaction and uploads wait for the repair. True once that has made the log grow by more than its disk has left.
+    /// Compaction and uploads wait for the repair. True once that has made the logs of a disk grow by more than it has left.
     async fn threatens_disk(&self) -> Result<bool, Obstacle> {
         let partition = self.partition()?;
         let growth = partition.with_log(|log| log.size_bytes()).saturating_sub(self.initial_bytes);
         let dir =
             partition.with_log(|log| (log.config().compact || log.config().tiered.is_some()).then(|| log.shared_dir()));
         let Some(dir) = dir.filter(|_| growth >= THREATENING_GROWTH_MIN) else { return Ok(false) };
+        let number = self.shard.shared.log_dirs.number_of_partition(&self.name);
+        let growth = growth + self.shard.shared.replica_faults.note_growth(&self.id, number, growth);
         Ok(Disk::of(&dir).run(move || fs::free_and_total_bytes(&dir)).await.is_ok_and(|(free, _)| free < growth))
     }
 
@@ -272,7 +290,7 @@ impl Repairer {
         let (begun, mut worst) = (shard.now().mono, None);
         let mut queue = VecDeque::from(std::mem::take(pending));
         while let Some(base) = queue.pop_front() {
-            let obstacle = if worst < Some(Obstacle::NeedsRebuild) { self.repair(base).await.err() } else { worst };
+            let obstacle = if worst < Some(Obstacle::Ended) { self.repair(base).await.err() } else { worst };
             pending.extend(obstacle.map(|_| base));
             self.added_segment.take().inspect(|base| queue.push_front(*base));
             worst = worst.max(obstacle);
@@ -331,9 +349,7 @@ impl Repairer {
         }
         let rewritten = self.rewrite(segment, may_be_compacted).await;
         if rewritten.is_err() {
-            let segment = segment.clone();
-            // The next start removes what stays.
-            drop(self.shard.shared.log_dirs.disk_of(&self.name).run(move || locked(&segment).abandon()).await);
+            self.abandon(segment).await;
         }
         if rewritten.is_err_and(|it| it == Obstacle::AbsentReplica || it.needs_operator())
             && self.on(segment, SegmentRepair::has_vanished).await?
@@ -356,9 +372,36 @@ impl Repairer {
                 report_loss(&self.shard, &partition, Some(locked(segment).end()), cause);
                 report_difference(&self.shard, &partition);
             }
+            drop(partition);
+            if rewritten != Err(Obstacle::NoRoom) && locked(segment).holes.iter().any(|it| it.damaged_bytes() > 0) {
+                // The cleaner would find them again, and start the same repair.
+                let segment = &Arc::new(Mutex::new(self.partition()?.with_log(|log| log.repair_segment(base))));
+                if self.rewrite_unfilled(segment).await.is_err() {
+                    self.abandon(segment).await;
+                }
+            }
             return Ok(());
         }
         rewritten
+    }
+
+    /// The next start removes what stays.
+    async fn abandon(&self, segment: &Segment) {
+        let segment = segment.clone();
+        drop(self.shard.shared.log_dirs.disk_of(&self.name).run(move || locked(&segment).abandon()).await);
+    }
+
+    /// Moves the damaged bytes to a stray log.
+    async fn rewrite_unfilled(&self, segment: &Segment) -> Result<(), Obstacle> {
+        self.check_room(segment, SegmentRepair::missing_room).await?;
+        while !self.on(segment, SegmentRepair::survey).await? {}
+        let holes = locked(segment).holes.clone();
+        for hole in holes {
+            self.copy_until(segment, Some(&hole)).await?;
+            locked(segment).leave_unfilled(hole);
+        }
+        self.copy_until(segment, None).await?;
+        self.replace(segment).await
     }
 
     async fn drop_if_uploaded(&self, base: Offset) -> Result<bool, Obstacle> {

@@ -108,7 +108,7 @@ async fn accept(shard: &Shard, id: TopicIdPartition) -> Result<(), OrderError> {
         return Err(OrderError::NothingToAccept);
     }
     let update = partition.update_gaps(|gaps| {
-        (gaps.may_differ, gaps.unaccepted_loss_before) = (false, Offset::ZERO);
+        (gaps.may_differ, gaps.has_doubtful_aborts, gaps.unaccepted_loss_before) = (false, false, Offset::ZERO);
         gaps.forget_sizes();
     });
     update.await?;

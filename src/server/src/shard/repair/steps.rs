@@ -1,6 +1,6 @@
 //! Performs repairs on the core that owns the replicas.
 
-use super::detection::is_only_replica;
+use super::detection::{is_dispensable, is_only_replica};
 use super::faults::{announce, clear_fault};
 use super::holes;
 use super::orders::ReplicaOrder;
@@ -143,7 +143,9 @@ async fn may_rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition)
     match faults.order(&id).filter(|order| *order != ReplicaOrder::Accept) {
         Some(ReplicaOrder::DiscardAndRebuild) => return true,
         _ if dirs.of_partition(name).is_some_and(|dir| dir.health().is_full()) => return false,
-        None if faults.get(&id) == Some(ReplicaFault::Closed) && is_compacted() => return false,
+        None if faults.get(&id) == Some(ReplicaFault::Closed) && (is_compacted() || !is_dispensable(shard, &id)) => {
+            return false;
+        }
         None if is_compacted() => return refuse(NEEDS_ORDER),
         _ => {}
     }

@@ -129,6 +129,10 @@ pub async fn read_for_repair(shard: Rc<Shard>, id: TopicIdPartition, offset: Off
         partition.read_intact(offset).await
     };
     let mut compaction = partition.with_log(|log| log.gaps().compaction(Some(finished_before)));
+    if let Some(loss) = partition.with_log(|log| log.gaps().next_loss(offset)) {
+        // From there on, a gap is no evidence of compaction.
+        compaction.started_before = compaction.started_before.min(loss);
+    }
     if matches!(read, Ok((_, true))) {
         compaction.started_before = Offset::ZERO;
     }

@@ -93,6 +93,11 @@ async fn truncate(
         dir.limit_cleaned(&partition.name, partition.with_log(|log| log.active_base()));
     }
     write_checkpoints(shard, shard.shared.log_dirs.number_of_partition(&partition.name)).await;
+    if disposal == Disposal::Keep(Cause::Truncation) {
+        let end = partition.end_offset();
+        // On a full disk the replica must go on.
+        drop(partition.update_gaps(|gaps| gaps.truncate(end)).await);
+    }
     Ok(())
 }
 

@@ -46,6 +46,9 @@ impl Repairer {
                 lacks_records: false,
                 has_transactions: false,
             });
+            if has_transactions && self.has_doubtful_aborts {
+                return Err(Obstacle::UnsafeSource);
+            }
             let fill = Fill {
                 offsets: hole.offsets.clone(),
                 source: compaction,
