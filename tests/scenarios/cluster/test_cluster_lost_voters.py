@@ -259,7 +259,7 @@ def stalled(disk):
 
 
 @pytest.mark.loop_mount
-def test_nodes_whose_metadata_disk_stalls_give_way_and_return(disks, make_cluster):
+def test_a_broker_whose_metadata_disk_stalls_goes_on_and_voters_give_way_and_return(disks, make_cluster):
     cluster = make_cluster(*[CORELOG] * 4, controllers=0, broker_session_timeout_ms=2000, controller_quorum_fetch_timeout_ms=1000, **QUICK)
     for node in cluster.brokers:
         node.configure(metadata_log_dir=disks[node.id].path / "metadata")
@@ -269,13 +269,15 @@ def test_nodes_whose_metadata_disk_stalls_give_way_and_return(disks, make_cluste
     cluster.start()
     leader = cluster.active_controller()
     follower, healthy = (node for node in cluster.controllers if node is not leader)
-    for victims in ([follower, cluster[4]], [leader]):
-        topic = f"led-by-{victims[0].id}"
-        cluster.create_topic(topic, [[victim.id, healthy.id] for victim in victims])
-        with ExitStack() as stack:
-            for victim in victims:
-                stack.enter_context(stalled(disks[victim.id]))
-            for partition in range(len(victims)):
-                cluster.wait_for_leader(topic, healthy.id, partition, via=healthy)
-                assert cluster.produce(topic, [b"meanwhile"], partition, via=healthy) == 0
+    with stalled(disks[4]):
+        wait_for(lambda: "has not responded" in cluster[4].read_log(), "the disk is named", 60)
+        cluster.create_topic("in-memory", [[4]])
+        assert cluster.produce("in-memory", [b"meanwhile"]) == 0
+    wait_for(lambda: any(b"in-memory" in file.read_bytes() for file in disks[4].path.glob("metadata/*/*.log")), "the metadata is written", 30)
+    for victim in follower, leader:
+        topic = f"led-by-{victim.id}"
+        cluster.create_topic(topic, [[victim.id, healthy.id]])
+        with stalled(disks[victim.id]):
+            cluster.wait_for_leader(topic, healthy.id, via=healthy)
+            assert cluster.produce(topic, [b"meanwhile"], via=healthy) == 0
         cluster.start().wait_for_isr(topic)

@@ -8,7 +8,7 @@ use corelog_base::Offset;
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_log::removal::deleted::remove_after;
 use corelog_metadata::MetadataImage;
-use corelog_metadata::store::{ObservedLog, SnapshotFile, SnapshotId, StoreError, decode_batches};
+use corelog_metadata::store::{DiskJob, ObservedLog, SnapshotFile, SnapshotId, StoreError, decode_batches};
 use corelog_protocol::ApiKey;
 use corelog_ring::{clock, fs, runtime};
 use futures_lite::future::{or, poll_once};
@@ -84,6 +84,8 @@ pub struct Driver<H> {
     snapshot: Option<runtime::Task<Result<SnapshotFile, StoreError>>>,
     /// The last update of the disk marker.
     marker: Option<runtime::Task<()>>,
+    /// A write or flush that has outlasted the wait for it.
+    writing: Option<runtime::Task<DiskJob>>,
 }
 
 impl<H: QuorumHost> Driver<H> {
@@ -101,6 +103,7 @@ impl<H: QuorumHost> Driver<H> {
             caught_up: false,
             snapshot: None,
             marker: None,
+            writing: None,
         };
         let closing = async || {
             host.until_closing().await;
@@ -119,6 +122,7 @@ impl<H: QuorumHost> Driver<H> {
                 performed => performed?,
             };
         }
+        driver.write(&mut log, true).await.map_err(ObserverError::Store)?;
         driver.finish_snapshot(&mut log).await;
         if let Some(task) = driver.marker.take() {
             task.await;
@@ -207,10 +211,12 @@ impl<H: QuorumHost> Driver<H> {
                     return self.refuse_leader(&log, &error.to_string()).map(|()| log);
                 }
                 self.pause = Some(self.backoff.next(self.host.random()));
+                // Only committed batches are written, so no write is under way if this cuts a file.
                 self.rewrite(log, move |log| log.truncate(diverging, now)).await
             }
             Action::Install(id, bytes) => {
                 tracing::info!("loading the controller's metadata snapshot {} ({} bytes)", id.file_name(), bytes.len());
+                self.write(&mut log, true).await.map_err(ObserverError::Store)?;
                 self.finish_snapshot(&mut log).await;
                 let (log, bytes, checked) = check_snapshot(log, id, bytes).await;
                 if let Err(error @ (StoreError::Damaged(..) | StoreError::UnrelatedSnapshot)) = checked {
@@ -309,11 +315,9 @@ impl<H: QuorumHost> Driver<H> {
                 self.host.committed(image);
             }
         }
-        match log.write(clock::now()).await {
-            Err(error) if error.is_disk_full() => {
-                tracing::warn!("{}: {error}; metadata is kept in memory until there is space", log.dir().display());
-            }
-            written => written?,
+        self.write(log, !log.has_room()).await?;
+        if self.writing.is_some() {
+            return Ok(());
         }
         self.update_marker(log).await;
         if let Some(task) = &mut self.snapshot
@@ -326,6 +330,33 @@ impl<H: QuorumHost> Driver<H> {
             self.snapshot = Some(runtime::spawn(runtime::blocking(move || job.run())));
         }
         Ok(())
+    }
+
+    /// Writes what was applied. Without `must_finish` a slow step goes on in the background: the broker's other disks may be healthy.
+    async fn write(&mut self, log: &mut ObservedLog, must_finish: bool) -> Result<(), StoreError> {
+        // Not shorter, because snapshots and the marker wait until all is written.
+        let deadline = clock::mono().plus(self.observer.config().member.quorum_request_timeout / 2);
+        loop {
+            let is_late = self.writing.is_some();
+            if !is_late {
+                self.writing = log.next_job(clock::now())?.map(|job| runtime::spawn(job.run()));
+            }
+            let done = match &mut self.writing {
+                None => None,
+                Some(task) if must_finish => Some(task.await),
+                Some(task) if is_late => poll_once(task).await,
+                Some(task) => before(deadline, task).await,
+            };
+            let Some(job) = done else { return Ok(()) };
+            self.writing = None;
+            match log.complete(job) {
+                Err(error) if error.is_disk_full() => {
+                    tracing::warn!("{}: {error}; metadata is kept in memory until there is space", log.dir().display());
+                    return Ok(());
+                }
+                completed => completed?,
+            }
+        }
     }
 
     /// Does not wait: a stalled log directory may occupy the blocking threads, and the broker must go on following.

@@ -32,7 +32,7 @@ pub use bootstrap::{
 pub use checkpoint::SnapshotId;
 pub use error::StoreError;
 pub use forced_epoch::force_epoch;
-pub use observed::{LogEnd, ObservedLog};
+pub use observed::{DiskJob, LogEnd, ObservedLog};
 pub use peek::{Peeked, check_quorum_state, check_snapshot, peek, stored_voters};
 pub use quorum_state::{QUORUM_STATE, QuorumState, QuorumStateError};
 pub use replay::ReplayedLog;

@@ -15,13 +15,14 @@ use crate::image::Provenance;
 use crate::{MetadataImage, MetadataRecord};
 use bytes::Bytes;
 use corelog_base::{BrokerId, LeaderEpoch, Now, Offset, Uuid};
-use corelog_log::AppendError;
+use corelog_log::{AppendError, FlushJob, WriteError, WriteJob};
 use corelog_record::{BatchError, batches};
 use corelog_ring::fs;
 use std::collections::VecDeque;
+use std::io;
 use std::path::Path;
 
-/// The most that is held in memory: uncommitted batches, and committed ones while the disk is full.
+/// The most that is held in memory: uncommitted batches, and committed ones while the disk is full or stalled.
 const BUFFERED_BYTES_MAX: usize = 64 << 20;
 
 /// The offset after a log's last record, and that record's epoch (0 in an empty log).
@@ -36,6 +37,23 @@ pub struct LogEnd {
 impl LogEnd {
     fn after(batch: &Batch) -> Self {
         Self { offset: batch.end.offset.plus(1), epoch: batch.end.epoch }
+    }
+}
+
+/// One step of writing the copy. It borrows nothing, so the observer can go on meanwhile.
+pub enum DiskJob {
+    Write(Box<WriteJob>, Result<(), WriteError>),
+    Flush(Box<FlushJob>, io::Result<()>),
+}
+
+impl DiskJob {
+    /// Stores the result, for [`ObservedLog::complete`].
+    pub async fn run(mut self) -> Self {
+        match &mut self {
+            Self::Write(job, result) => *result = job.run().await,
+            Self::Flush(job, result) => *result = job.run().await,
+        }
+        self
     }
 }
 
@@ -54,6 +72,9 @@ pub struct ObservedLog {
     unwritten: VecDeque<(Offset, Bytes)>,
     /// Bytes of `uncommitted` and `unwritten`.
     buffered_bytes: usize,
+    has_write_failed: bool,
+    /// A segment was closed since the last flush.
+    has_rolled: bool,
 }
 
 impl ObservedLog {
@@ -79,6 +100,8 @@ impl ObservedLog {
             uncommitted: VecDeque::new(),
             unwritten: VecDeque::new(),
             buffered_bytes: 0,
+            has_write_failed: false,
+            has_rolled: false,
         };
         match gap.filter(|gap| *gap < offset) {
             Some(gap) => log.cut(gap, now),
@@ -144,7 +167,7 @@ impl ObservedLog {
             self.commit(high_watermark)?;
         }
         if self.buffered_bytes > BUFFERED_BYTES_MAX {
-            return Err(self.error(format!("over {BUFFERED_BYTES_MAX} bytes are uncommitted or wait for disk space")));
+            return Err(self.error(format!("over {BUFFERED_BYTES_MAX} bytes are uncommitted or wait for the disk")));
         }
         self.commit(high_watermark)
     }
@@ -165,29 +188,43 @@ impl ObservedLog {
         }
     }
 
-    /// Writes what was applied. After [`StoreError::is_disk_full`] it can be called again.
-    pub async fn write(&mut self, now: Now) -> Result<(), StoreError> {
+    /// The next step of writing what was applied. The one before must be complete.
+    pub fn next_job(&mut self, now: Now) -> Result<Option<DiskJob>, StoreError> {
         let log = &mut self.store.log;
-        let segments = log.segment_count();
-        // One batch first, so that an attempt on a full disk is cheap.
-        for count in [1, usize::MAX] {
-            for (_, bytes) in self.unwritten.iter().take(count) {
-                log.append_as_follower(bytes.clone(), now)?;
+        if std::mem::take(&mut self.has_rolled)
+            && let Some(job) = log.begin_flush()
+        {
+            return Ok(Some(DiskJob::Flush(Box::new(job), Ok(()))));
+        }
+        let accepted = self.unwritten.partition_point(|(base, _)| *base < log.end_offset());
+        // One batch, so that an attempt on a full disk is cheap.
+        for (_, bytes) in self.unwritten.range(accepted..).take(if self.has_write_failed { 1 } else { usize::MAX }) {
+            log.append_as_follower(bytes.clone(), now)?;
+        }
+        Ok(log.take_write().map(|job| DiskJob::Write(Box::new(job), Ok(()))))
+    }
+
+    /// Takes back a job that has run. After [`StoreError::is_disk_full`] the next one tries again.
+    pub fn complete(&mut self, job: DiskJob) -> Result<(), StoreError> {
+        let MetadataLog { log, dir, .. } = &mut self.store;
+        match job {
+            DiskJob::Flush(job, result) => {
+                log.complete_flush(*job, result).map(drop).map_err(|error| StoreError::io(dir, error))
             }
-            while let Some(mut job) = log.take_write() {
-                let result = job.run().await;
-                let failed = log.complete_write(job, result).failed;
+            DiskJob::Write(job, result) => {
+                let segments = log.segment_count();
+                let failed = log.complete_write(*job, result).failed;
+                (self.has_rolled, self.has_write_failed) = (log.segment_count() > segments, failed.is_some());
                 let written = self.unwritten.partition_point(|(base, _)| *base < log.written_offset());
                 self.buffered_bytes -= self.unwritten.drain(..written).map(|(_, bytes)| bytes.len()).sum::<usize>();
-                if let Some(error) = failed {
-                    return Err(error.into());
-                }
+                failed.map_or(Ok(()), |error| Err(error.into()))
             }
         }
-        if log.segment_count() > segments {
-            self.store.write_and_flush().await?;
-        }
-        Ok(())
+    }
+
+    /// Whether more may be fetched while the disk is stalled.
+    pub fn has_room(&self) -> bool {
+        self.buffered_bytes < BUFFERED_BYTES_MAX / 2
     }
 
     /// A job that notes in the disk marker how far the metadata is committed, if more than NoOp records were. So the next

@@ -148,3 +148,12 @@ fn a_newer_metadata_version_and_too_many_buffered_bytes_are_errors() {
     log.buffered_bytes = BUFFERED_BYTES_MAX;
     assert!(log.append(&encoded(3, 2, &[topic("d")]), Offset(3)).is_err());
 }
+
+impl ObservedLog {
+    async fn write(&mut self, now: Now) -> Result<(), StoreError> {
+        while let Some(job) = self.next_job(now)? {
+            self.complete(job.run().await)?;
+        }
+        Ok(())
+    }
+}
