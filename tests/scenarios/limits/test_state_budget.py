@@ -88,6 +88,7 @@ def test_a_flood_of_groups_borrows_memory_and_leaves_room_for_another_user_also_
             accepted((commit(flooding, name) == {0} for name in names), within=500)
             assert used(broker, "groups") + used(broker, "offsets") > 700_000
             assert [commit(flooding, next(names)), commit(flooding, "g"), commit(other, next(names))] == [{NOT_AVAILABLE}, {0}, {0}]
+            assert "full_state_kinds" in get(broker, "/health")[1]
         eventually(lambda: any("this user's part" in line and "127.0.0.1" in line for line in broker.read_log().splitlines()), "the warning")
 
 

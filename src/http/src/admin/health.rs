@@ -4,7 +4,7 @@
 use super::{Admin, Phase};
 use corelog_base::BrokerId;
 use corelog_base::services::ServiceKind;
-use corelog_base::state_budget::{Claim, StateBudget, StateKind};
+use corelog_base::state_budget::{Budget, StateBudget, StateKind};
 use corelog_cluster::health::{VoterView, Warning};
 use corelog_metadata::MetadataImage;
 use corelog_ring::runtime;
@@ -51,9 +51,13 @@ impl Status {
 /// The kinds of client state that have refused some and are still nearly full. Clients work without the other kinds.
 fn full_state_kinds(state: &StateBudget) -> Vec<&'static str> {
     use StateKind::{Groups, Offsets, Producers, Share, Transactions};
-    let is_full =
-        |kind: &StateKind| state.of(*kind).refusals() > 0 && state.of(*kind).check(Claim::New, 1 << 10).is_err();
-    [Groups, Offsets, Producers, Transactions, Share].into_iter().filter(is_full).map(StateKind::name).collect()
+    // The user who holds most is refused before the limit.
+    let is_full = |budget: &Budget| budget.refusals() > 0 && budget.used() >= budget.limit() / 4 * 3;
+    [Groups, Offsets, Producers, Transactions, Share]
+        .into_iter()
+        .filter(|kind| is_full(state.of(*kind)))
+        .map(StateKind::name)
+        .collect()
 }
 
 /// Whether clients are served and some log directory takes writes, and the report.
