@@ -43,7 +43,8 @@ pub fn next_target(
     if let Some(replaced) = replaced {
         members.remove(replaced);
     }
-    let mut topics = TopicIds { group, image, kind, by_subscription: HashMap::new(), last: None, count: 0 };
+    let mut topics =
+        TopicIds { group, image, kind, by_name: HashMap::new(), by_subscription: HashMap::new(), last: None, count: 0 };
     let specs: Option<Vec<MemberSpec>> = members
         .values()
         .map(|member| {
@@ -83,6 +84,8 @@ struct TopicIds<'a> {
     last: Option<(&'a ConsumerMember, Rc<BTreeSet<Uuid>>)>,
     /// Topics in all different subscriptions so far.
     count: usize,
+    /// Subscriptions overlap, and a look-up in the image is slower.
+    by_name: HashMap<&'a str, Option<Uuid>>,
     by_subscription: HashMap<(&'a BTreeSet<Arc<str>>, &'a str), Rc<BTreeSet<Uuid>>>,
 }
 
@@ -100,7 +103,9 @@ impl<'a> TopicIds<'a> {
             let resolved = member.regex().and_then(|regex| group.resolved.get(regex));
             let names = member.topics.iter().chain(resolved.iter().flat_map(|resolved| &resolved.topics));
             self.count += names.clone().count();
-            Rc::new(names.filter_map(|name| Some(image.topic_by_name(name)?.id)).collect())
+            let id_of =
+                |name: &'a Arc<str>| *self.by_name.entry(name).or_insert_with(|| Some(image.topic_by_name(name)?.id));
+            Rc::new(names.filter_map(id_of).collect())
         };
         let ids = self.by_subscription.entry((&member.topics, &member.regex)).or_insert_with(ids).clone();
         self.last = Some((member, ids.clone()));

@@ -271,9 +271,13 @@ impl Beat {
         count_work(self.next.members.len() + self.next.totals.topic_names);
         // Members mostly have the same subscription, whose names are resolved once.
         let mut resolved: BTreeMap<_, Arc<BTreeSet<_>>> = BTreeMap::new();
-        let mut members = BTreeMap::new();
+        // Subscriptions overlap, and a look-up in the image is slower.
+        let (mut members, mut by_name) = (BTreeMap::new(), std::collections::HashMap::new());
         for (id, member) in &self.next.members {
-            let ids = member.topics.iter().filter_map(|name| image.topic_by_name(name)).map(|topic| topic.id);
+            let ids = member
+                .topics
+                .iter()
+                .filter_map(|name| *by_name.entry(name).or_insert_with(|| Some(image.topic_by_name(name)?.id)));
             let topics = resolved.entry(Arc::as_ptr(&member.topics)).or_insert_with(|| Arc::new(ids.collect())).clone();
             let before = self.next.target.get(id).cloned().unwrap_or_default();
             members.insert(id.clone(), Wish { topics, before });

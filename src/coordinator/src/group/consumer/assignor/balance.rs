@@ -46,6 +46,10 @@ impl Topic {
         self.subscribers.dedup();
     }
 
+    pub fn partition_count(&self) -> usize {
+        self.owners.len()
+    }
+
     /// The steps of one round of balancing, roughly.
     pub fn work(&self) -> usize {
         self.subscribers.len() + self.owners.len()

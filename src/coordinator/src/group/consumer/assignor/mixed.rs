@@ -5,7 +5,7 @@ use super::Spec;
 use super::balance::{Loads, Topic};
 use crate::group::consumer::partitions::Partitions;
 use corelog_base::Uuid;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 
 /// How often all topics are gone through: each round about halves what is uneven.
@@ -52,22 +52,22 @@ pub fn assign(spec: &Spec) -> Vec<Rc<Partitions>> {
 
 /// With `is_sampled`, members take turns in the order of their loads: those who have least are offered a topic first.
 fn topics(spec: &Spec, is_sampled: bool) -> BTreeMap<Uuid, Topic> {
-    let mut topics = BTreeMap::new();
+    let mut topics = HashMap::new();
     let subscriptions = spec.by_subscription();
     let pairs: usize = subscriptions.iter().map(|(ids, _)| ids.len()).sum();
     for (ids, mut members) in subscriptions {
         members.sort_by_cached_key(|member| spec.members[*member].before.values().map(BTreeSet::len).sum::<usize>());
         let mut turns = members.iter().cycle();
         for id in ids {
-            let partitions = usize::try_from((spec.partitions)(id)).unwrap_or(0);
-            let topic = topics.entry(*id).or_insert_with(|| Topic::new(partitions));
+            let topic = topics.entry(*id).or_insert_with(|| Topic::new((spec.partitions)(id).try_into().unwrap_or(0)));
+            let partitions = topic.partition_count();
             // Once a topic has two candidates for each partition, a subscription adds only its part of the limit.
             let wanted = (2 * partitions).saturating_sub(topic.work() - partitions).max(PAIRS_MAX / pairs).max(1);
             let count = if is_sampled { wanted.min(members.len()) } else { members.len() };
             turns.by_ref().take(count).for_each(|member| topic.subscribe(*member));
         }
     }
-    topics
+    topics.into_iter().collect()
 }
 
 /// Until a whole round moves nothing.
