@@ -2,7 +2,7 @@
 
 use crate::cleaner::{Marker, records_of};
 use corelog_base::{LeaderEpoch, Offset, TimestampMs};
-use corelog_record::BatchView;
+use corelog_record::{BatchHeader, BatchView};
 use std::collections::HashMap;
 
 /// Bounds the memory of a comparison. Records that do not fit count as missing.
@@ -27,7 +27,9 @@ pub struct MissingKeys {
     /// The records of open transactions, by producer id.
     open: HashMap<i64, Records>,
     bytes: usize,
-    first: Option<Offset>,
+    first: Option<(Offset, LeaderEpoch)>,
+    /// The logs diverge no earlier. Compaction may have removed the stray log's records between here and `first`.
+    common_end: Offset,
     is_unlimited: bool,
     scratch: Vec<u8>,
 }
@@ -52,7 +54,8 @@ impl MissingKeys {
 
     fn insert(&mut self, records: Records) {
         for (key, version) in records {
-            self.first = Some(self.first.map_or(version.offset, |first| first.min(version.offset)));
+            let place = (version.offset, version.leader_epoch);
+            self.first = Some(self.first.map_or(place, |first| first.min(place)));
             self.bytes += if self.keys.contains_key(&key) { 0 } else { key.len() + BYTES_PER_KEY };
             let (last, _) = self.keys.entry(key).or_insert((version, None));
             *last = if version.offset > last.offset { version } else { *last };
@@ -61,6 +64,12 @@ impl MissingKeys {
 
     /// Adds a batch of the partition. True if it commits a version of one of the keys.
     pub(super) fn add_current(&mut self, batch: &[u8]) -> bool {
+        if let Some((header, (first, epoch))) = BatchHeader::of(batch).zip(self.first)
+            && header.next_offset() <= first
+            && header.leader_epoch() <= epoch
+        {
+            self.common_end = self.common_end.max(header.next_offset());
+        }
         let records = self.committed(batch, false).unwrap_or_default();
         for (key, version) in &records {
             if let Some((_, current)) = self.keys.get_mut(key) {
@@ -112,12 +121,12 @@ impl MissingKeys {
     pub fn is_latest(&self, key: &[u8], offset: Offset, tombstones_removed_before: Offset) -> bool {
         let Some((stray, current)) = self.keys.get(key) else { return false };
         // The partition may have used the stray log's offsets again, so a newer record can have a lower one.
-        let first = self.first.unwrap_or_default();
+        let first = self.first.map_or(Offset::ZERO, |(offset, _)| offset);
         let may_be_outdated = match current {
             // Producers choose the timestamps.
             Some(current) if current.leader_epoch > stray.leader_epoch => true,
             Some(current) => current.offset >= first && (current.is_tombstone || current.timestamp >= stray.timestamp),
-            None => tombstones_removed_before > first,
+            None => tombstones_removed_before > self.common_end,
         };
         stray.offset == offset && is_missing(stray, *current) && !may_be_outdated
     }

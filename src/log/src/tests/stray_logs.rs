@@ -84,4 +84,6 @@ fn a_record_of_a_compacted_topic_is_missing_unless_a_committed_one_supersedes_it
 fn a_restore_leaves_out_a_key_that_may_have_been_deleted_or_written_at_a_reused_offset() {
     assert_eq!(compare("a", "-", 5), (true, vec![]));
     assert_eq!(compare("a b c", "- new", 0), (true, vec![]));
+    // Compaction has removed the stray log's first records.
+    assert_eq!(compare("- - - a", "-", 2), (true, vec![]));
 }
