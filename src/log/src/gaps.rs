@@ -30,6 +30,8 @@ pub struct Compaction {
     pub copied_before: Offset,
     /// The records that come with this answer to a repair may include deleted keys, or lack values that another replica has.
     pub may_differ: bool,
+    /// Start and end of the next offsets that were lost, not compacted. Equal if there are none.
+    pub lost: (Offset, Offset),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -118,7 +120,7 @@ impl GapHistory {
             finished_before: cleaned.unwrap_or_default().max(self.tombstones_removed_before),
             tombstones_removed_before: self.tombstones_removed_before,
             copied_before: self.copied_before,
-            may_differ: false,
+            ..Compaction::default()
         }
     }
 
@@ -146,6 +148,10 @@ impl GapHistory {
         // Such a leader cannot tell whether this log has diverged.
         self.may_differ |= misses || (fetch.is_end_unconfirmed && fetch.leader.copied_before > fetch.log_end);
         if fetch.has_gap {
+            let lost = fetch.leader.lost.0.max(fetch.log_end)..fetch.leader.lost.1;
+            if !lost.is_empty() && !self.is_lost(&lost) {
+                self.note_lost(lost);
+            }
             self.copied_before = self.copied_before.max(ahead(fetch.leader.started_before));
             self.note_compaction(ahead(fetch.leader.started_before), ahead(fetch.leader.tombstones_removed_before));
         }
@@ -298,6 +304,16 @@ impl Log {
     #[inline]
     pub fn gaps(&self) -> &GapHistory {
         self.gaps.as_deref().unwrap_or(&NO_GAPS)
+    }
+
+    /// For a follower that reads from `offset`. `lost` spans the losses up to the end of the segment that answers it.
+    pub fn compaction_for_follower(&self, offset: Offset, cleaned: Offset) -> Compaction {
+        // The first segment may have nothing left from `offset` on.
+        let mut later = self.segments.range(self.segment_index(offset) + 1..).filter(|it| it.written.size > 0);
+        let end = later.nth(1).map_or(self.written_offset(), |segment| segment.base);
+        let lost = self.gaps().lost.iter().filter(|it| offset < it.end && it.start < end).map(|it| (it.start, it.end));
+        let lost = lost.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))).unwrap_or_default();
+        Compaction { lost, ..self.gaps().compaction(Some(cleaned)) }
     }
 
     /// `None` while another job changes the log's files. Otherwise the log stays in place until [`Self::end_gaps_update`].

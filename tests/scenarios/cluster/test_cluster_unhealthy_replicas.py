@@ -338,8 +338,8 @@ def test_one_of_two_replicas_with_wrong_leader_epochs_is_rebuilt_only_on_order(m
     wait_for_repair(cluster, "t")
 
 
-def test_an_accepted_loss_does_not_pass_for_compaction(make_cluster):
-    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG]).start()
+def test_an_accepted_loss_does_not_pass_for_compaction_on_a_copy_either(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG]).start()
     segments = with_segments(cluster, "t", replicas=[1, 2])
     cluster[2].stop()
     cluster[1].stop()
@@ -350,6 +350,9 @@ def test_an_accepted_loss_does_not_pass_for_compaction(make_cluster):
     replica(cluster[1], "--accept", "t-0")
     wait_for(lambda: not health(cluster[1])["replica_faults"], "the repair ends", 60)
     cluster.start().wait_for_isr("t")
+    assert cluster.ask(45, 0, Topics=[{"Name": "t", "Partitions": [{"PartitionIndex": 0, "Replicas": [3, 2]}]}])["ErrorCode"] == 0
+    cluster.wait_for_leader("t", 3, via=cluster[2])
+    cluster.wait_for_leader("t", 3, via=cluster[3])
     refusal = replica(cluster[2], "--rebuild", "t-0", "--discard", check=False).err
     wait_for(lambda: "the leader lacks offset 2" in refusal + str(health(cluster[2])), lambda: f"a refusal: {refusal}", 30)
 

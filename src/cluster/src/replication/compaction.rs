@@ -14,6 +14,7 @@ pub fn reported_compaction(data: &PartitionData) -> Option<Compaction> {
         tombstones_removed_before: Offset(data.tombstones_removed_before),
         copied_before: Offset(data.gaps_copied_before),
         may_differ: data.may_differ,
+        lost: (Offset(data.lost_start), Offset(data.lost_end)),
     })
 }
 

@@ -335,8 +335,8 @@ impl Entry {
             partition.read_for_follower(ask, at_least_one && sends_records).await
         };
         if fetched.records.is_some() {
-            fetched.compaction =
-                finished_before.map(|it| Box::new(partition.with_log(|log| log.gaps().compaction(Some(it)))));
+            fetched.compaction = finished_before
+                .map(|it| Box::new(partition.with_log(|log| log.compaction_for_follower(read_from, it))));
             shard.replication.throttles.record(shard, Side::Leader, &self.id, fetched.len() as usize);
             shard.placement.meter.record(partition, fetched.len() as usize);
             shard.maintenance.open_files.track(&shard.shared, partition);
