@@ -79,11 +79,10 @@ fn check_segment_ends(shard: &Rc<Shard>, partition: &Partition) {
             let (dir, begun) = (dir.clone(), shard.now().mono);
             // An error is no suspicion: retention may have deleted the segment.
             let missing = disk.run(move || end.missing_offsets(&dir)).await.unwrap_or_default();
-            let pause = CHECK_PAUSE_MAX.min(shard.now().mono.since(begun) * CHECK_PAUSE_FACTOR);
             if !missing.is_empty() && !shard.is_stopping() {
                 _ = shard.call(shard.placement.owner_of(&id), move |owner| verify_gap(owner, id, missing)).await;
             }
-            runtime::sleep(pause).await;
+            runtime::sleep(CHECK_PAUSE_MAX.min(shard.now().mono.since(begun) * CHECK_PAUSE_FACTOR)).await;
         }
     })
     .detach();
@@ -248,10 +247,15 @@ async fn verify(shard: &Rc<Shard>, id: TopicIdPartition, Range { start: offset, 
     }
 }
 
-/// Where the next intact batch begins, if none holds `offset`.
+/// Where the next intact batch or segment begins, if no intact batch holds `offset`. Reads one segment at most.
 async fn end_of_damage(partition: &Partition, offset: Offset) -> Option<Offset> {
-    let (records, _) = partition.read_intact(offset).await.ok()?;
-    BatchHeader::of(&records).map(BatchHeader::base_offset).filter(|next| *next > offset)
+    let (segment, generation) = partition.with_log(|log| (log.repair_segment(offset), log.generation()));
+    let end = Some(segment.end()).filter(|end| *end < partition.written_offset());
+    let (records, _) = partition.disk().run_read(move || segment.read_intact(offset, 1)).await.ok()?;
+    let next = if records.is_empty() { end } else { BatchHeader::of(&records).map(BatchHeader::base_offset) };
+    next.filter(|next| {
+        *next > offset && partition.with_log(|log| !log.is_replacing() && log.generation() == generation)
+    })
 }
 
 /// No checksum covers a batch's leader epoch, and followers stop before one that is later than their leader's.
