@@ -244,6 +244,19 @@ def test_the_syncs_of_many_hung_directories_hold_up_none_of_a_healthy_disk(disk,
         disk.device.process.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.parametrize("isolation", ["auto", "true"])
+def test_a_frozen_only_disk_is_logged_and_with_isolation_blocks_no_core(large_disk, make_broker, isolation):
+    node = Standalone(make_broker(log_dirs=f"{large_disk.path}/data", corelog_log_dir_isolation_enable=isolation, **WATCHED).start())
+    node.create_topic("t", [[1]])
+    assert node.produce("t", [b"first"]) == 0
+    with ThreadPoolExecutor(1) as pool, frozen(large_disk):
+        produced = pool.submit(node.produce, "t", [b"second"])
+        wait_for(lambda: "is stalled" in node.broker.read_log(), "the error", 25)
+        if isolation == "true":
+            assert node.high_watermark("t") == 1 and health(node.broker)["stalled_log_dirs"]
+    assert produced.result() == 0
+
+
 def test_doctor_names_a_directory_in_which_reads_hang(tmp_path):
     os.mkfifo(tmp_path / "meta.properties")
     (tmp_path / "server.properties").write_text(f"log.dirs={tmp_path}\n")

@@ -33,10 +33,15 @@ pub fn isolate_disks<'a>(dirs: impl Iterator<Item = &'a Path>, metadata_dir: &Pa
     let mut devices = dirs.filter_map(device_of);
     let first = devices.next();
     if devices.any(|other| Some(other) != first) {
-        ARE_DISKS_ISOLATED.store(true, Ordering::Relaxed);
+        isolate_all_disks();
     } else if let Some(own) = device_of(metadata_dir).filter(|it| Some(*it) != first) {
         METADATA_DEVICE.store(own, Ordering::Relaxed);
     }
+}
+
+/// [`isolate_disks`] whatever the number of devices.
+pub fn isolate_all_disks() {
+    ARE_DISKS_ISOLATED.store(!crate::sim::is_active(), Ordering::Relaxed);
 }
 
 /// The ways an append can take.

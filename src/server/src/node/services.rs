@@ -58,7 +58,10 @@ impl NodeResources {
         };
         let log_dirs = LogDirs::new(opened.dirs, opened.offline)
             .map_err(|e| Failure(format!("cannot read the log directories: {e}")))?;
-        if config.settings.flag("corelog.log.dir.isolation.enable") {
+        let isolation = config.settings.text("corelog.log.dir.isolation.enable");
+        if isolation == Some("true") {
+            corelog_ring::append::isolate_all_disks();
+        } else if isolation != Some("false") {
             // A controller without a broker answers /health on the thread that writes the metadata log.
             let data_dirs = log_dirs.dirs().iter().filter(|_| config.role != Role::Controller);
             corelog_ring::append::isolate_disks(data_dirs.map(|dir| dir.path()), &config.metadata_log_dir);

@@ -7,8 +7,9 @@ use crate::shard::hung_disks::start_probe;
 use crate::shard::{Shard, SharedServices};
 use corelog_cluster::peer::before;
 use corelog_log::directories::dir::LogDir;
-use corelog_ring::clock;
 use corelog_ring::runtime::{self, Blocking, Disk};
+use corelog_ring::watchdog::Watchdog;
+use corelog_ring::{clock, fs};
 use futures_lite::future::poll_once;
 use std::rc::Rc;
 use std::time::Duration;
@@ -66,12 +67,43 @@ pub fn set_stalled(dir: &LogDir, is_stalled: bool) {
     }
 }
 
+/// Reports a write that has blocked its core for `limit` intervals, and tells `on_check` each time whether there is one.
+pub fn watch_blocked_writes(
+    shared: &SharedServices,
+    interval: Duration,
+    limit: u32,
+    on_check: impl Fn(bool) + Send + 'static,
+) -> Option<Watchdog> {
+    // The kernel names the file without symbolic links.
+    let path_of = |dir: &LogDir| fs::canonical(dir.path()).unwrap_or_else(|_| dir.path().to_owned());
+    let mut dirs = Vec::from_iter(shared.all_dirs().map(|dir| (path_of(dir), dir.health().clone(), false)));
+    let mut was_blocked = false;
+    let started = Watchdog::start(interval, limit, move |blocked_file| {
+        for (path, health, was_named) in &mut dirs {
+            let is_named = blocked_file.as_ref().is_some_and(|file| file.starts_with(&path));
+            if std::mem::replace(was_named, is_named) || is_named {
+                health.set_unresponsive(is_named);
+            }
+        }
+        if let Some(file) = blocked_file.as_ref().filter(|_| !was_blocked) {
+            tracing::error!(
+                target: "corelog_server::node::member::disks", file = %file.display(),
+                "a write has blocked its core for corelog.log.dir.stall.timeout.ms: the disk is stalled"
+            );
+        }
+        was_blocked = blocked_file.is_some();
+        on_check(was_blocked);
+    });
+    started.inspect_err(|error| tracing::warn!(%error, "cannot start the thread that watches for blocked cores")).ok()
+}
+
 /// A standalone node or a controller only reports a stalled directory, so it checks less often.
 pub async fn report_stalled_dirs(shard: Rc<Shard>) {
     const CHECKS_PER_TIMEOUT: u32 = 2;
     let timeout = stall_timeout(&shard.shared);
     let mut dirs = Vec::from_iter(shard.shared.log_dirs.dirs().iter().map(|dir| (dir, Stall::default())));
     let mut probes = DiskProbes::default();
+    let _watchdog = (!shard.is_controller()).then(|| watch_blocked_writes(&shard.shared, timeout, 1, drop));
     loop {
         runtime::sleep(timeout / CHECKS_PER_TIMEOUT).await;
         if shard.is_stopping() {

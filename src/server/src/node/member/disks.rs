@@ -3,7 +3,7 @@
 //! Time is counted in checks, so a pause of the whole process is no stall.
 
 use super::Member;
-use crate::node::stalled_dirs::{DiskProbes, Stall, set_stalled};
+use crate::node::stalled_dirs::{DiskProbes, Stall, set_stalled, watch_blocked_writes};
 use crate::shard::replication::has_session_expired;
 use crate::shard::{CONTROLLER, ShardIndex};
 use corelog_base::{BrokerId, Offset};
@@ -13,7 +13,6 @@ use corelog_ring::runtime;
 use corelog_ring::watchdog::{self, Watchdog};
 use futures_lite::future::or;
 use std::cell::Cell;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -115,25 +114,16 @@ pub async fn run(member: Rc<Member>, ports: Vec<u16>) {
 
 /// A blocked broker neither answers nor has current metadata. Its clients find the new leaders only if it sends them away.
 fn start_watchdog(member: &Member, interval: Duration, limit: u32, ports: Vec<u16>) -> Option<Watchdog> {
-    let (shared, blockage, mut was_blocked) = (member.shard.shared.clone(), member.blockage.clone(), false);
-    let on_look = move |blocked_file: Option<PathBuf>| {
-        if let Some(file) = blocked_file.as_ref().filter(|_| !was_blocked) {
-            tracing::error!(
-                file = %file.display(),
-                "a write has blocked its core for corelog.log.dir.stall.timeout.ms: the disk is stalled"
-            );
-        }
-        was_blocked = blocked_file.is_some();
+    let (shared, blockage) = (member.shard.shared.clone(), member.blockage.clone());
+    watch_blocked_writes(&member.shard.shared, interval, limit, move |is_blocked| {
         let refuses = blockage.wants_fence()
             || blockage.is_first_core_stalled.load(Relaxed)
-            || (was_blocked && blockage.has_peers.load(Relaxed));
+            || (is_blocked && blockage.has_peers.load(Relaxed));
         shared.refuses_connections.store(refuses, Relaxed);
         if refuses {
             watchdog::shut_down_connections(&ports);
         }
-    };
-    let started = Watchdog::start(interval, limit, on_look);
-    started.inspect_err(|error| tracing::warn!(%error, "cannot start the thread that watches for blocked cores")).ok()
+    })
 }
 
 impl Watcher {
