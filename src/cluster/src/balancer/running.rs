@@ -95,10 +95,10 @@ impl RunningMoves {
             if view.bytes_left(own) < progress.bytes_left_min {
                 (progress.bytes_left_min, progress.advanced_at) = (view.bytes_left(own), now);
             }
-            // Cancelling without a leader could be an unclean election.
+            // Cancelling without a leader could be an unclean election. A target that leads may have the only copy of records.
             if partition.leader.is_none() {
                 obstacles.push(Obstacle::NoLeader(at));
-            } else if !is_wanted || has_lost_target {
+            } else if (!is_wanted || has_lost_target) && partition.leader != Some(own.to) {
                 progress.is_cancelled = true;
                 changes.cancelled.push(own.clone());
             } else if downtime.is_some() {

@@ -28,7 +28,9 @@ pub fn apply_balancer_changes(
         .started
         .retain(|planned| may_start(image, planned) && reassign(&mut draft, &planned.what, Some(&planned.after)));
     for own in &changes.cancelled {
-        if find(image, &own.partition).is_some_and(|(_, it)| it.is_running(own) && it.leader.is_some()) {
+        if find(image, &own.partition)
+            .is_some_and(|(_, it)| it.is_running(own) && it.leader.is_some_and(|id| id != own.to))
+        {
             reassign(&mut draft, own, None);
         }
     }
