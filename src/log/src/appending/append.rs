@@ -131,10 +131,12 @@ impl Log {
         if self.is_offline() {
             return Err(AppendError::Offline);
         }
-        if self.health.is_full() {
+        let Checked { batches: mut incoming, origin, verification } = checked;
+        // A retry needs no room, and refusing it could make its producer write it twice.
+        let is_retry = |batch: &Incoming| origin == AppendOrigin::Client && self.producers.is_repeat(&batch.header);
+        if self.health.is_full() && !incoming.iter().any(is_retry) {
             return Err(AppendError::DiskFull);
         }
-        let Checked { batches: mut incoming, origin, verification } = checked;
         let total: usize = incoming.iter().map(Incoming::size).sum();
         if total > self.config.segment_bytes as usize {
             return Err(AppendError::LargerThanSegment { size: total, max: self.config.segment_bytes });

@@ -172,3 +172,15 @@ fn a_follower_takes_the_leaders_bytes_offsets_and_epochs() {
     assert_eq!(follower.epochs(), leader.epochs());
     assert_eq!(follower.end_of_epoch(LeaderEpoch(3)).end_offset, Offset(2));
 }
+
+#[test]
+fn a_full_disk_refuses_new_batches_and_still_answers_a_retry() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    append(&mut log, idempotent(7, 0, 0, 2));
+    log.health().set_full();
+    let mut produce = |records| log.append_checked(log.check(&records, now().wall).unwrap(), LeaderEpoch(0), now());
+    assert!(matches!(produce(idempotent(7, 0, 2, 2)), Err(AppendError::DiskFull)));
+    let retry = produce(idempotent(7, 0, 0, 2)).unwrap();
+    assert_eq!((retry.duplicate, retry.first_offset, log.end_offset()), (true, Offset(0), Offset(2)));
+}

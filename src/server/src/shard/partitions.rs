@@ -16,6 +16,12 @@ pub fn prefetch_partitions(shard: &Shard, ids: impl Iterator<Item = (TopicIdPart
     prefetch_all(ids.filter_map(|(id, access)| Some((partitions.get(&id)?, access))));
 }
 
+/// Whether the log already has this batch. A passing condition must not refuse such a retry: the producer's next batches
+/// could push it out of the five that the log remembers, and the producer would then write it again under a new epoch.
+fn is_retry(partition: &Partition, header: Option<BatchHeader>) -> bool {
+    header.is_some_and(|header| partition.with_log(|log| log.producers().is_repeat(&header)))
+}
+
 impl Shard {
     /// The partition when this core owns it and has it open.
     pub fn partition(&self, id: &TopicIdPartition) -> Option<Rc<Partition>> {
@@ -55,6 +61,7 @@ impl Shard {
             && (header.is_some_and(|header| header.has_producer())
                 || partition.with_log(|log| log.health().is_stalled()))
             && partition.leads().is_some()
+            && !is_retry(&partition, header)
         {
             let name = &partition.name;
             tracing::warn!(topic = %name.topic, partition = %name, "refusing writes: the log dir's backlog is full");
@@ -115,8 +122,10 @@ impl Shard {
                 CheckStep::Done(appending) => appending,
                 CheckStep::Checked(checked) => {
                     let refusal = match &checked {
-                        Ok(checked) => registry::refusal(&self, &partition, checked, queued.deadline()).await,
-                        Err(_) => None,
+                        Ok(checked) if !is_retry(&partition, header) => {
+                            registry::refusal(&self, &partition, checked, queued.deadline()).await
+                        }
+                        _ => None,
                     };
                     refusal.map_or_else(|| partition.finish_check(&queued, checked, self.now()), Appending::failed)
                 }
