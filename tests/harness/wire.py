@@ -244,14 +244,18 @@ class Connection:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.client_id, self.correlation = client_id.encode(), 0
 
+    def send_bytes(self, key, version, body):
+        """Does not wait for the response."""
+        self.correlation += 1
+        header = struct.pack(">hhih", key, version, self.correlation, len(self.client_id)) + self.client_id
+        header += b"\0" if version in messages()["request", key].flexible else b""
+        self.socket.sendall(struct.pack(">i", len(header) + len(body)) + header + body)
+
     def ask_bytes(self, key, version, body):
         """The answer's body; None where the connection was closed."""
-        self.correlation += 1
         request = messages()["request", key]
-        header = struct.pack(">hhih", key, version, self.correlation, len(self.client_id)) + self.client_id
-        header += b"\0" if version in request.flexible else b""
         try:
-            self.socket.sendall(struct.pack(">i", len(header) + len(body)) + header + body)
+            self.send_bytes(key, version, body)
             size = self._read(4)
             answer = size and self._read(struct.unpack(">i", size)[0])
         except (ConnectionResetError, BrokenPipeError):

@@ -19,6 +19,7 @@ from harness.observe import ADMIN
 from harness.paths import CORELOG, SCRATCH
 from harness.process import run
 from harness.tiered import EARLIEST_LOCAL, Standalone, Topic, health, plugin_properties
+from harness.wire import Connection, encode
 
 pytestmark = [pytest.mark.corelog, pytest.mark.loop_mount]
 #: each takes a segment
@@ -50,13 +51,17 @@ def frozen(disk):
         subprocess.run(["fsfreeze", "--unfreeze", disk.path], check=True)
 
 
-def produce_briefly(node, topic, producer_id=-1, partitions=(0,), value=VALUE):
-    """Returns the first partition's error without waiting for the disk."""
+def topic_data(topic, producer_id=-1, partitions=(0,), value=VALUE):
     first = min(producer_id, 0)
     batch = MemoryRecordsBuilder(magic=2, compression_type=0, batch_size=1 << 20, producer_id=producer_id, producer_epoch=first, base_sequence=first)
     batch.append(None, None, value)
     batch.close()
-    data = [{"Name": topic, "PartitionData": [{"Index": index, "Records": bytes(batch.buffer())} for index in partitions]}]
+    return [{"Name": topic, "PartitionData": [{"Index": index, "Records": bytes(batch.buffer())} for index in partitions]}]
+
+
+def produce_briefly(node, topic, producer_id=-1, partitions=(0,), value=VALUE):
+    """Returns the first partition's error without waiting for the disk."""
+    data = topic_data(topic, producer_id, partitions, value)
     return node.ask(0, 9, node.broker, Acks=-1, TimeoutMs=1, TopicData=data)["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
 
 
@@ -68,11 +73,35 @@ def test_the_backlog_of_a_hung_disk_is_bounded_and_leaves_memory_for_other_produ
     node, topic, hung_topic = start_with_a_topic_on_each_disk(broker, healthy, segment_bytes=1 << 20)
     with ThreadPoolExecutor(8) as pool, frozen(large_disk):
         errors = list(pool.map(lambda id: produce_briefly(node, hung_topic, id), range(250)))
+        # If only the retry of an accepted batch were refused, its producer would write it again under a new epoch.
+        retried = [produce_briefly(node, hung_topic, errors.index(error)) for error in (REQUEST_TIMED_OUT, KAFKA_STORAGE_ERROR)]
+        assert retried == [REQUEST_TIMED_OUT, KAFKA_STORAGE_ERROR]
         assert set(errors) == {REQUEST_TIMED_OUT, KAFKA_STORAGE_ERROR}
         assert errors.count(REQUEST_TIMED_OUT) * len(VALUE) < 40 << 20
         assert node.produce(topic, [VALUE]) == 0
     wait_for(lambda: node.high_watermark(hung_topic) == 1 + errors.count(REQUEST_TIMED_OUT), "the backlog is written", 60)
     assert node.produce(hung_topic, [VALUE]) == 0
+
+
+def test_a_backlog_limits_the_requests_in_flight_only_of_its_own_producers(large_disk, make_cluster, tmp_path):
+    stays_in_sync = {"replica.lag.time.max.ms": 3_600_000, "broker.session.timeout.ms": 3_600_000}
+    cluster, healthy = make_cluster(CORELOG_NODE, CORELOG_NODE, controllers=[CORELOG_NODE], **stays_in_sync), tmp_path / "healthy"
+    leader = cluster[1].configure(corelog_shards=1, corelog_log_dir_stall_timeout_ms=3_600_000)
+    leader.log_dirs, leader.prefix = [healthy, large_disk.path / "data"], ["prlimit", f"--data={512 << 20}"]
+    cluster.start().create_topic("t", [[1, 2], [1, 2]])
+    fast, slow = (0, 1) if (healthy / "t-0").exists() else (1, 0)
+    cluster[2].freeze()
+
+    def produce(partition, producer_id, timeout_ms):
+        return encode(0, 9, {"Acks": -1, "TimeoutMs": timeout_ms, "TopicData": topic_data("t", producer_id, [partition])})
+
+    with frozen(large_disk), Connection(leader.address) as connection:
+        for producer_id in range(45):
+            connection.ask_bytes(0, 9, produce(slow, producer_id, 1))
+        # The follower is frozen, so none of these is answered.
+        for _ in range(5):
+            connection.send_bytes(0, 9, produce(fast, -1, 600_000))
+        wait_for(lambda: len(leader.batches("t", fast)) == 5, "all requests are appended", 30)
 
 
 def start_with_a_topic_on_each_disk(broker, healthy, **configs):

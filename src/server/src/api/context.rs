@@ -75,6 +75,8 @@ pub struct ConnectionInfo {
     pub transaction: KnownOpen,
     /// Set by a request that begins where those behind it have to wait for its answer.
     pub holds_up: Cell<bool>,
+    /// Set by a produce that begins with a batch for a disk that is far behind.
+    pub meets_backlog: Cell<bool>,
     /// A produce was told to look for another leader, which this broker's metadata may not name.
     pub needs_other_metadata: Cell<bool>,
     /// Its quotas, and its pause.
@@ -125,6 +127,7 @@ impl ConnectionInfo {
             implicit_session: Cell::default(),
             transaction: KnownOpen::default(),
             holds_up: Cell::default(),
+            meets_backlog: Cell::default(),
             throttle: Throttle::default(),
             recent_commit: RecentCommit::default(),
             needs_other_metadata: Cell::default(),

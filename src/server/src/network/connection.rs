@@ -6,7 +6,7 @@ use super::sasl_gate::SaslGate;
 use super::send;
 use super::start_budget::StartBudget;
 use crate::api::{self, Close, ConnectionInfo, Pace, Reply, ResponseHeader, Started, Timeline};
-use crate::partition::must_wait_for_backlog;
+use crate::partition::BACKLOGGED_IN_FLIGHT_BYTES;
 use crate::shard::placement::affinity::CoreAffinity;
 use crate::shard::{Shard, ShardIndex};
 use bytes::Bytes;
@@ -312,8 +312,8 @@ impl Connection {
         }
         self.pending.push(InFlight { started, frame_len });
         self.charge_unsent(shard);
-        if self.info.holds_up.take() || must_wait_for_backlog(self.pending.frame_bytes(), shard.shared.log_dirs.dirs())
-        {
+        let is_backlogged = self.info.meets_backlog.take() && self.pending.frame_bytes() >= BACKLOGGED_IN_FLIGHT_BYTES;
+        if self.info.holds_up.take() || is_backlogged {
             self.pending.hold_up();
         }
         Ok(began)

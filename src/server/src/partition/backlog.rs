@@ -2,12 +2,14 @@
 //!
 //! A batch keeps its whole frame in the receive budget until it is written, and all disks share that budget. So batches for a
 //! disk that is behind are copied out of their frames, and charged to the disk. From half of the disk's share of the memory on,
-//! connections with much in flight are not read. A full share refuses idempotent producers, which retry in order. The others
-//! would lose or reorder records, so they are refused only once the disk has stalled.
+//! its producers' connections are not read while they have much in flight. A full share refuses new batches of idempotent
+//! producers, which retry in order. The others would lose or reorder records, so they are refused only once the disk has stalled.
 
 use super::Partition;
 use bytes::Bytes;
+use corelog_base::TopicPartition;
 use corelog_log::directories::dir::LogDir;
+use corelog_log::directories::dirs::LogDirs;
 use corelog_log::directories::health::DirHealth;
 use corelog_ring::process::limits;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,7 +20,8 @@ const UNCOPIED_BYTES_MAX: usize = 4 << 20;
 const UNCOPIED_BATCHES_MAX: usize = 16;
 /// The backlogs of all log directories take one such part of the memory.
 const MEMORY_PARTS: usize = 8;
-const HELD_CONNECTION_BYTES: usize = 1 << 20;
+/// A connection that [meets a backlog](meets_backlog) waits for its responses once it has so much in flight.
+pub const BACKLOGGED_IN_FLIGHT_BYTES: usize = 1 << 20;
 
 /// Counts in the backlog until the last slice of it is dropped.
 struct Charged {
@@ -56,11 +59,12 @@ impl Partition {
     }
 }
 
-/// Whether a connection with `bytes` of unanswered requests has to wait for their responses. Few to a healthy disk have that many.
+/// Whether any of `partitions` is in a log directory whose producers have to slow down. They are only looked up if there is one.
 #[inline]
-pub fn must_wait_for_backlog(bytes: usize, dirs: &[LogDir]) -> bool {
-    bytes >= HELD_CONNECTION_BYTES
-        && dirs.iter().any(|dir| dir.health().backlog_bytes().load(Relaxed) >= share_of_each(dirs) / 2)
+pub fn meets_backlog(dirs: &LogDirs, mut partitions: impl Iterator<Item = TopicPartition>) -> bool {
+    let all = dirs.dirs();
+    let is_behind = |dir: &LogDir| dir.health().backlog_bytes().load(Relaxed) >= share_of_each(all) / 2;
+    all.len() > 1 && all.iter().any(is_behind) && partitions.any(|name| dirs.of_partition(&name).is_some_and(is_behind))
 }
 
 fn share_of_each(dirs: &[LogDir]) -> usize {

@@ -43,7 +43,7 @@ mod write;
 pub use acks::{AckResult, PendingAck};
 pub use append::Appending;
 pub use ask::{AppendAsk, AppendOutcome, ConsumerAsk, Fetched, ReadAsk, Reader, RequiredAcks};
-pub use backlog::must_wait_for_backlog;
+pub use backlog::{BACKLOGGED_IN_FLIGHT_BYTES, meets_backlog};
 pub use checks::CheckStep;
 pub use counts::Counts;
 pub use error::append_code;

@@ -8,13 +8,13 @@ use crate::api::data::produce_in_transaction::{self as in_transaction, Transacti
 use crate::api::pace::Pace;
 use crate::api::reply::{Close, Reply, Response};
 use crate::api::request_log;
-use crate::partition::{AppendAsk, AppendOutcome, PREFETCHED_MAX, RequiredAcks, append_code};
+use crate::partition::{AppendAsk, AppendOutcome, PREFETCHED_MAX, RequiredAcks, append_code, meets_backlog};
 use crate::router::{self, Item};
 use crate::shard::replication::current_leader;
 use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
 use corelog_base::topic::{is_internal, is_mqtt_state};
-use corelog_base::{ErrorCode, TopicIdPartition};
+use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition};
 use corelog_log::{Access, Verification, check_produced};
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -236,6 +236,11 @@ pub(super) async fn append(
         // The router waits for the move, and later requests must not overtake this one.
         ctx.connection.holds_up.set(true);
     }
+    let name_of = |item: &Item<AppendAsk>| {
+        let topic = ctx.shard.borrow_image().topic_by_id(&item.id.topic_id)?.name.clone();
+        Some(TopicPartition::new(topic, item.id.partition))
+    };
+    ctx.connection.meets_backlog.set(meets_backlog(&ctx.shard.shared.log_dirs, items.iter().filter_map(name_of)));
     router::ask_into(&ctx.shard, items, &mut outcomes, append_here).await;
     let gone = || AppendOutcome::failed(ErrorCode::NotLeaderOrFollower);
     outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(gone)).collect()
