@@ -236,6 +236,29 @@ def test_a_lost_segment_is_repaired_before_compaction_can_hide_it(cluster):
     assert set(table(cluster, "dirty", 3)) == {"first", "second", "third", "churn"}
 
 
+def test_accepting_a_hole_with_unknown_transactions_leaves_it_unfilled_and_ends_the_warnings(cluster):
+    cluster.ask(10, 3, Key="any", KeyType=1)
+    cluster.wait_for_isr(TRANSACTIONS)
+    cluster.create_topic("doubtful", [[1, 2, 3]], segment_bytes=1 << 20)
+    large, producer = "v" * 600_000, TransactionalProducer(cluster, "doubtful")
+    write(cluster, "doubtful", first=large)
+    write(cluster, "doubtful", producer, void=large)
+    write(cluster, "doubtful", third=large)
+    producer.end(commit=False)
+    wait_for(lambda: is_stable(cluster, "doubtful", 0), "the marker is written")
+    cluster[3].stop()
+    directory = cluster[3].partition_dir("doubtful")
+    for file in {directory / f"{1:020}.log", *directory.glob("*.snapshot"), *directory.glob("*.txnindex")}:
+        file.unlink()
+    cluster.start()
+    expected = {("doubtful-0", "may_differ"), ("doubtful-0", "repair")}
+    wait_for(lambda: set(warnings(cluster[3])) == expected, lambda: f"the repair waits: {health(cluster[3])}", 60)
+    replica(cluster[3], "--accept", "doubtful-0")
+    wait_for(lambda: health(cluster[3])["status"] == "ok", lambda: f"the repair ends: {health(cluster[3])}", 60)
+    cluster[3].restart()
+    assert set(table(cluster, "doubtful", 3)) == {"first", "third"} and not warnings(cluster[3])
+
+
 def test_a_repair_from_a_replica_that_never_compacted_brings_no_deleted_key_back(make_cluster):
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], **PROPERTIES)
     cluster[2].properties["log.cleaner.enable"] = "false"

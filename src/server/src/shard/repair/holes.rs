@@ -56,8 +56,6 @@ struct Repairer {
     lease: Lease,
     /// As it was before the repair lowered the cleaner's checkpoint.
     compaction: Compaction,
-    /// As it was before an operator accepted the log.
-    has_doubtful_aborts: bool,
     /// Of the log, when the repair began.
     initial_bytes: u64,
     /// The empty segment that stands for the rest of a long hole.
@@ -92,7 +90,6 @@ impl Repairer {
             name: partition.name.clone(),
             lease,
             compaction: compaction_of(&shard.shared, partition),
-            has_doubtful_aborts: partition.with_log(|log| log.gaps().has_doubtful_aborts),
             initial_bytes: partition.with_log(|log| log.size_bytes()),
             added_segment: Cell::new(None),
         }
@@ -266,8 +263,15 @@ impl Repairer {
     async fn accept_as_it_is(&self) -> Result<(), Obstacle> {
         self.partition()?.set_gaps(Gaps::Accepted);
         let (dirs, name) = (self.shard.shared.log_dirs.clone(), self.name.clone());
+        let end_repair = |gaps: &mut GapHistory| {
+            gaps.forget_sizes();
+            if gaps.has_doubtful_aborts && self.is_loss_accepted() {
+                (gaps.may_differ, gaps.has_doubtful_aborts) = (false, false);
+            }
+        };
         // If these fail, the next start looks again.
-        drop(self.partition()?.update_gaps(GapHistory::forget_sizes).await);
+        drop(self.partition()?.update_gaps(end_repair).await);
+        report_difference(&self.shard, &*self.partition()?);
         drop(dirs.disk_of(&name).run(move || dirs.unmark_damaged(&name)).await);
         self.partition()?.with_log(|log| log.set_damaged(false));
         wake_cleaner(&self.shard);

@@ -1,5 +1,6 @@
 //! What only an operator may decide about a replica: `corelog replica`.
 
+use super::detection::is_only_replica;
 use super::faults::{clear_fault, set_fault};
 use crate::shard::Shard;
 use crate::shard::maintenance::tombstones::report_difference;
@@ -107,8 +108,11 @@ async fn accept(shard: &Shard, id: TopicIdPartition) -> Result<(), OrderError> {
     {
         return Err(OrderError::NothingToAccept);
     }
+    // A restart forgets the order, and the next repair must still know that it may add no transactional batch.
+    let awaits_repair = is_damaged() && !is_only_replica(shard, &id) && partition.with_log(|log| log.is_damaged());
     let update = partition.update_gaps(|gaps| {
-        (gaps.may_differ, gaps.has_doubtful_aborts, gaps.unaccepted_loss_before) = (false, false, Offset::ZERO);
+        gaps.has_doubtful_aborts &= awaits_repair;
+        (gaps.may_differ, gaps.unaccepted_loss_before) = (gaps.has_doubtful_aborts, Offset::ZERO);
         gaps.forget_sizes();
     });
     update.await?;

@@ -46,7 +46,7 @@ impl Repairer {
                 lacks_records: false,
                 has_transactions: false,
             });
-            if has_transactions && self.has_doubtful_aborts {
+            if has_transactions && self.partition()?.with_log(|log| log.gaps().has_doubtful_aborts) {
                 return Err(Obstacle::UnsafeSource);
             }
             let fill = Fill {
