@@ -13,7 +13,7 @@ from .wire import Connection
 
 #: seconds; JVMs start slowly on a loaded machine
 DEADLINE = 150
-REQUEST_TIMED_OUT, TOPIC_ALREADY_EXISTS, NOT_CONTROLLER, PREFERRED_LEADER_NOT_AVAILABLE = 7, 36, 41, 80
+UNKNOWN_TOPIC_OR_PARTITION, REQUEST_TIMED_OUT, TOPIC_ALREADY_EXISTS, NOT_CONTROLLER, PREFERRED_LEADER_NOT_AVAILABLE = 3, 7, 36, 41, 80
 
 
 class PartitionState(NamedTuple):
@@ -125,8 +125,14 @@ class ClusterAdmin:
                 break
         assert result["ErrorCode"] == 0 or (attempt and result["ErrorCode"] == TOPIC_ALREADY_EXISTS), result
         self.wait_for_leader(topic, partition=len(assignment) - 1)
-        for partition in {ids[0]: index for index, ids in enumerate(assignment)}.values():
-            self.high_watermark(topic, partition)
+        # Each core of a broker opens its own logs, so one partition says nothing about the next.
+        for leader in {ids[0] for ids in assignment}:
+            led = [index for index, ids in enumerate(assignment) if ids[0] == leader]
+            self.high_watermark(topic, led[-1])
+            topics = [{"Name": topic, "Partitions": [{"PartitionIndex": index, "Timestamp": -1} for index in led]}]
+            node = self.wait_for_leader(topic, partition=led[-1])
+            results = lambda: self.ask(2, 7, node, ReplicaId=-1, Topics=topics)["Topics"][0]["Partitions"]
+            wait_for(lambda: all(it["ErrorCode"] != UNKNOWN_TOPIC_OR_PARTITION for it in results()), f"all cores know {topic}", within=90)
 
     def high_watermark(self, topic, partition=0):
         """Asks the leader, until it answers."""
