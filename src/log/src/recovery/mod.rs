@@ -2,6 +2,7 @@
 
 pub mod deleted_keys;
 pub(crate) mod found;
+mod lone_epoch;
 pub mod loss;
 pub mod mend;
 pub mod progress;

@@ -8,6 +8,7 @@ use crate::format::scan::{Scanned, Scanner, Unsound};
 use crate::format::snapshot;
 use crate::producers::Producers;
 use crate::recovery::found::FoundSegment;
+use crate::recovery::lone_epoch;
 use crate::recovery::recover::UnrecoveredLog;
 use crate::segment::{Segment, TxnIndexState};
 use corelog_base::{LeaderEpoch, Offset, TimestampMs};
@@ -173,7 +174,11 @@ pub(crate) fn check_segment(
     let mut segment = Segment::new(base, created);
     let (mut why, mut markers, mut has_transactions) = (None, false, false);
     let mut refuted = Epochs::default();
-    while let Some(scanned) = scanner.next()? {
+    let path = FileKind::Log.path(dir, base);
+    while let Some(mut scanned) = scanner.next()? {
+        if let (Ok(batch), Some(previous)) = (&mut scanned, order.latest) {
+            lone_epoch::correct(batch, previous, &path, size)?;
+        }
         if let Ok(batch) = &scanned
             && let Some(epoch) = order.refutes_checkpoint(batch, &file, size)?
         {

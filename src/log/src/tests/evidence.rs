@@ -215,10 +215,11 @@ fn recovered(batches: &[(i64, i32)], is_only_copy: bool) -> Vec<i64> {
 }
 
 #[test]
-fn a_leader_epoch_costs_a_batch_only_if_it_stands_alone_and_another_replica_exists() {
-    let (falling, lone) = ([(0, 7), (1, 7), (2, 0), (3, 0)], [(0, 1), (1, 1), (2, 0), (3, 1)]);
+fn a_leader_epoch_costs_a_batch_only_if_its_neighbours_differ_and_another_replica_exists() {
+    let (falling, lone) = ([(0, 7), (1, 7), (2, 0), (3, 0)], [(0, 1), (1, 1), (2, 0), (3, 2)]);
     assert_eq!([recovered(&falling, true), recovered(&falling, false), recovered(&lone, true)], [[0, 1, 2, 3]; 3]);
     assert_eq!(recovered(&lone, false), [0, 1]);
+    assert_eq!([0, 9].map(|wrong| recovered(&[(0, 1), (1, 1), (2, wrong), (3, 1)], false)), [[0, 1, 2, 3]; 2]);
 }
 
 #[test]

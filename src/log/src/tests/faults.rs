@@ -108,7 +108,7 @@ impl Tail {
             assert_eq!(last, log.written_offset().0, "all that is there is served");
         }
         let left = fs::read(&self.path).unwrap();
-        assert!(tail.starts_with(&left), "recovery only cuts");
+        assert!(tail.starts_with(&left) || left == self.bytes, "recovery only cuts or corrects");
         (log.written_offset().0, left.len())
     }
 }
@@ -130,6 +130,14 @@ fn a_flipped_byte_anywhere_ends_the_log_before_its_batch() {
         let whole = (tail.starts[last + 1].1, tail.bytes.len());
         // A raised epoch in the very last batch may be a new leader's: nothing determines it.
         let undetermined = batch == last && EPOCH_FIELD.contains(&(at - start)) && recovered == whole;
+        let epoch_of = |batch: usize| &tail.bytes[tail.starts[batch].0..][EPOCH_FIELD];
+        if EPOCH_FIELD.contains(&(at - start))
+            && (1..last).contains(&batch)
+            && epoch_of(batch - 1) == epoch_of(batch + 1)
+        {
+            assert!(recovered == whole && fs::read(&tail.path).unwrap() == tail.bytes, "byte {at} is corrected");
+            continue;
+        }
         assert!(
             recovered == (offset, start) || undetermined,
             "byte {at} ^ {bit:#x}: {recovered:?} instead of {offset} at {start}"

@@ -121,7 +121,7 @@ fn zeros_behind_the_last_batch_are_preallocated_space_and_no_damage() {
 }
 
 #[test]
-fn every_flipped_byte_in_the_tail_is_cut_off_also_outside_the_checksum() {
+fn every_flipped_byte_in_the_tail_is_cut_off_or_corrected_also_outside_the_checksum() {
     let dir = tempfile::tempdir().unwrap();
     let expected = fill(dir.path());
     let path = last_log(dir.path());
@@ -141,7 +141,10 @@ fn every_flipped_byte_in_the_tail_is_cut_off_also_outside_the_checksum() {
         let end = Offset(((before + at / size) * 3) as i64);
         // A raised epoch in the last batch may be a new leader's: nothing determines it.
         let undetermined = (12..16).contains(&field) && at / size == batches - 1;
-        if !undetermined {
+        if (12..16).contains(&field) && (1..batches - 1).contains(&(at / size)) {
+            assert!(fs::read(&path).unwrap() == whole, "the neighbours determine byte {at}");
+            assert_eq!(log.written_offset(), Offset(((before + batches) * 3) as i64));
+        } else if !undetermined {
             assert_eq!(log.written_offset(), end, "byte {at}, byte {field} of its batch");
         }
     }
