@@ -48,7 +48,7 @@ pub struct GapHistory {
     pub has_doubtful_aborts: bool,
     /// Of the expired tombstones and markers that the last compaction kept for an absent replica.
     pub held_bytes: u64,
-    /// The base offsets and sizes of the segments before `compacted_before`, as the last compaction left them.
+    /// The base offsets and sizes of the segments before `compacted_before`, as the last compaction left them or as they were copied.
     pub segments: Vec<(Offset, u64)>,
     /// Only the cleaner's checkpoint says that the log is compacted beyond this, so the next round maps the keys from here.
     pub unconfirmed_from: Option<Offset>,
@@ -314,6 +314,16 @@ impl Log {
         let lost = self.gaps().lost.iter().filter(|it| offset < it.end && it.start < end).map(|it| (it.start, it.end));
         let lost = lost.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))).unwrap_or_default();
         Compaction { lost, ..self.gaps().compaction(Some(cleaned)) }
+    }
+
+    /// The flushed, closed segments that [`GapHistory::segments`] lacks because they came compacted from another replica.
+    pub fn unlisted_copied_segments(&self) -> Vec<(Offset, u64)> {
+        let gaps = self.gaps();
+        let (listed, end) =
+            (gaps.segments.last().map(|(base, _)| *base), gaps.copied_before.min(gaps.compacted_before));
+        let first = self.segments.partition_point(|it| Some(it.base) <= listed);
+        let closed = self.segments.iter().take(self.segments.len() - 1).skip(first);
+        closed.take_while(|it| it.base < end && it.synced).map(|it| (it.base, it.written.size.into())).collect()
     }
 
     /// `None` while another job changes the log's files. Otherwise the log stays in place until [`Self::end_gaps_update`].

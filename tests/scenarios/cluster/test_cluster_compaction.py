@@ -236,6 +236,27 @@ def test_a_lost_segment_is_repaired_before_compaction_can_hide_it(cluster):
     assert set(table(cluster, "dirty", 3)) == {"first", "second", "third", "churn"}
 
 
+def test_a_lost_segment_that_came_compacted_from_the_leader_is_repaired(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], **PROPERTIES)
+    cluster[2].properties["log.cleaner.enable"] = "false"
+    cluster.start().create_topic("t", [[1]], **EAGER, segment_bytes=1 << 20)
+    keys = ("first", "second", "third", "fourth")
+    for key in keys:
+        write(cluster, "t", **{key: "v" * 600_000, "churn": "x"})
+    compact_until_expired(cluster, "t", [1])
+    cluster.reassign("t", [1, 2])
+    directory = cluster[2].partition_dir("t")
+    lost = next(file for file in directory.glob("*.log") if b"second" in file.read_bytes())
+    listed = lambda: (directory / "corelog-gaps").read_text().splitlines()[3].split()[1::2]
+    wait_for(lambda: str(int(lost.stem)) in listed(), "the segment is flushed and listed", 30)
+    cluster[2].stop()
+    for file in directory.glob(f"{lost.stem}.*"):
+        file.unlink()
+    cluster.start()
+    wait_for(lambda: values(cluster[2], "t", "second") and health(cluster[2])["status"] == "ok", lambda: f"the repair: {health(cluster[2])}", 60)
+    assert set(table(cluster, "t", 2)) == {*keys, "churn"}
+
+
 def test_accepting_a_hole_with_unknown_transactions_leaves_it_unfilled_and_ends_the_warnings(cluster):
     cluster.ask(10, 3, Key="any", KeyType=1)
     cluster.wait_for_isr(TRANSACTIONS)

@@ -6,6 +6,7 @@
 //! spawned; where it waits, the flusher goes on with the next partition.
 
 use super::cleaner::wake_cleaner;
+use super::copied_segments::list_copied_segments;
 use super::disk_full::handle_disk_full;
 use super::housekeeping::set_checkpoint;
 use super::write_slots::{DirSlots, WriteSlots};
@@ -187,6 +188,7 @@ pub(in crate::shard) async fn flush(shard: Rc<Shard>, partition: Rc<Partition>) 
         Err(e) => return disk_failed(&shard, &partition, &e),
     }
     shard.maintenance.flusher.continue_in_journal(&shard, &partition);
+    list_copied_segments(&shard, &partition).await;
 }
 
 /// Prepares a compaction up to `end`. False if that has failed.

@@ -2,6 +2,7 @@
 
 mod backup;
 pub(super) mod cleaner;
+mod copied_segments;
 pub(super) mod disk_full;
 pub(super) mod flush;
 pub(super) mod housekeeping;
