@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from harness.clients import kcat
-from harness.cluster import wait_for
+from harness.cluster import CORELOG, wait_for
 from harness.coordinators import TRANSACTIONS, TransactionalProducer, is_stable
 from harness.logs import begin_move, configure, delete_records, flip_bit, read, replica
 from harness.loopfs import LoopFs
@@ -39,19 +39,39 @@ def offsets(broker, topic):
     return list(map(int, run(kcat(broker, "-C", "-t", topic, "-e", "-f", "%o ")).out.split()))
 
 
-def test_a_vanished_segment_stops_the_compaction_of_its_own_log_until_the_next_start(make_broker):
+def test_a_vanished_segment_is_reported_and_compaction_goes_on(make_broker):
     node = Standalone(broker := make_broker(log_cleaner_backoff_ms=50, **ADMIN).start())
-    broken, other = with_segments(node, "broken"), with_segments(node, "other")
-    broken[1].unlink()
-    configure(node, "broken", "cleanup.policy", "compact")
-    wait_for(lambda: ("broken-0", "compaction") in warnings(broker), "the warning", 30)
-    assert health(broker)["status"] == "degraded" and metric(broker, "corelog_log_warnings", kind="compaction") == 1
-    configure(node, "other", "cleanup.policy", "compact")
+    with_segments(node, "t")[1].unlink()
+    configure(node, "t", "cleanup.policy", "compact")
+    wait_for(lambda: warnings(broker) == [("t-0", "records_lost")], "the warning", 30)
     # Compaction drops records without a key.
-    wait_for(lambda: offsets(broker, "other") == [3], "the other log is compacted", 30)
+    wait_for(lambda: offsets(broker, "t") == [3], "the damaged log is compacted", 30)
     broker.restart()
-    wait_for(lambda: offsets(broker, "broken") == [3], "the damaged log is compacted", 30)
-    assert warnings(broker) == [("broken-0", "records_lost")] and other[3].exists()
+    assert warnings(broker) == [("t-0", "records_lost")]
+
+
+@pytest.mark.parametrize("is_member", [False, True], ids=["standalone", "member"])
+def test_readers_of_an_only_replica_pass_files_that_vanish_or_shrink_while_it_runs(make_broker, make_cluster, is_member):
+    node = make_cluster(CORELOG, controllers=[CORELOG]).start() if is_member else Standalone(make_broker(**ADMIN).start())
+    broker = node[1] if is_member else node.broker
+    node.ask(10, 3, Key="any", KeyType=1)
+    node.wait_for_isr(TRANSACTIONS)
+    topics = ("removed", "cut", "unindexed")
+    for topic in topics:
+        node.create_topic(topic, [[1]], segment_bytes=1 << 20)
+        producer = TransactionalProducer(node, topic)
+        producer.send(0, "aborted")
+        assert not any(node.produce(topic, [value]) for value in VALUES[:2])
+        producer.end(commit=False)
+        wait_for(lambda: is_stable(node, topic, 0), "the marker is written")
+        assert not any(node.produce(topic, [value]) for value in VALUES[2:])
+    # The broker then has no descriptor of the files.
+    broker.restart()
+    (broker.data / f"removed-0/{4:020}.log").unlink()
+    os.truncate(broker.data / f"cut-0/{4:020}.log", 1000)
+    (broker.data / f"unindexed-0/{2:020}.txnindex").unlink()
+    assert [offsets(broker, topic) for topic in topics] == [[1, 2, 5], [1, 2, 5], [1, 2, 4, 5]]
+    assert sorted(warnings(broker)) == [("cut-0", "records_lost"), ("removed-0", "records_lost")]
 
 
 def test_a_transaction_that_holds_up_compaction_for_too_long_is_reported(make_broker):
@@ -129,7 +149,10 @@ def test_compaction_stops_at_a_wrong_base_offset(make_broker):
     flip_bit(with_segments(node, "t")[1], 5)
     configure(node, "t", "cleanup.policy", "compact")
     wait_for(lambda: ("t-0", "compaction") in warnings(broker), "the warning", 30)
-    assert "wrong base offset" in str(health(broker))
+    assert "wrong base offset" in str(health(broker)) and metric(broker, "corelog_log_warnings", kind="compaction") == 1
+    with_segments(node, "other")
+    configure(node, "other", "cleanup.policy", "compact")
+    wait_for(lambda: offsets(broker, "other") == [3], "the other log is compacted", 30)
 
 
 def test_readers_pass_a_closed_segment_that_ends_inside_a_batch(make_broker):

@@ -285,7 +285,8 @@ impl SegmentRepair {
         }
     }
 
-    fn has_all_files(&self) -> io::Result<bool> {
+    /// False if a file of the segment is missing, or shorter than the log knows it.
+    pub fn has_all_files(&self) -> io::Result<bool> {
         let (segment, path) = (&self.segment, |kind: FileKind| kind.path(&self.dir, self.segment.base));
         let sizes = [
             (FileKind::Log, segment.written.size),

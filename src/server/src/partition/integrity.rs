@@ -70,8 +70,16 @@ pub enum Verdict {
     Compacted,
     /// With the reason.
     Damaged(String),
+    /// Reads fail, as when a file is gone or short. With the reason.
+    Unreadable(String),
     /// There is nothing to read, the log changed meanwhile, or the process lacks resources.
     Unknown,
+}
+
+impl Verdict {
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Gap(_) | Self::Damaged(_) | Self::Unreadable(_))
+    }
 }
 
 /// Whether reads skip offsets that are missing at the end of a segment.
@@ -276,7 +284,7 @@ impl Partition {
         let generation = self.settled_generation().await;
         let verdict = match self.read_and_check(offset).await {
             Ok(verdict) => verdict,
-            Err(ReadError::Io(error)) if !errno::is_lack_of_resources(&error) => Verdict::Damaged(error.to_string()),
+            Err(ReadError::Io(error)) if !errno::is_lack_of_resources(&error) => Verdict::Unreadable(error.to_string()),
             Err(ReadError::Io(_) | ReadError::Offline | ReadError::OutOfRange { .. }) => Verdict::Unknown,
         };
         let has_changed = self.settled_generation().await != generation || offset < self.local_start_offset();
@@ -297,7 +305,7 @@ impl Partition {
         let (end, (plan, bytes)) = (self.written_offset(), self.read_bytes(offset).await?);
         let Some(range) = &plan.range else { return Ok(Verdict::Unknown) };
         if bytes.len() < range.len as usize {
-            return Ok(Verdict::Damaged("the segment file is shorter than what was written to it".into()));
+            return Ok(Verdict::Unreadable("the segment file is shorter than what was written to it".into()));
         }
         if let Some(aborted) = self.with_log(|log| log.aborted(&plan, offset, end)) {
             aborted.run().await?;

@@ -1,7 +1,7 @@
 //! From errors of a member's logs to the faults of its replicas.
 
 use super::faults::{announce, clear_fault, set_fault};
-use super::holes::set_damage_aside;
+use super::holes::{rewrite_incomplete, set_damage_aside};
 use super::steps::take_offline;
 use crate::partition::{Gaps, Partition, Verdict};
 use crate::shard::failure::{dir_failed, dir_of};
@@ -98,14 +98,14 @@ async fn verify_gap(shard: Rc<Shard>, id: TopicIdPartition, gap: Range<Offset>) 
         None => verify(&shard, id, gap.start..gap.start.plus(1)).await,
         // The operator accepts all its gaps at once, so none may raise the warning again after a restart.
         Some(ReplicaFault::Damaged) if is_only_replica(&shard, &id) => {
-            if matches!(partition.verify(gap.start).await, Verdict::Gap(_) | Verdict::Damaged(_)) {
+            if partition.verify(gap.start).await.is_damage() {
                 note_lost(&shard, &partition, gap, &shard.shared.replica_faults.cause(&id)).await;
             }
         }
         // A repair reads the whole log.
         Some(ReplicaFault::Damaged | ReplicaFault::AwaitingReplica) => {}
         Some(_) if is_only_replica(&shard, &id) => {}
-        Some(_) if !matches!(partition.verify(gap.start).await, Verdict::Gap(_) | Verdict::Damaged(_)) => {}
+        Some(_) if !partition.verify(gap.start).await.is_damage() => {}
         // The repair follows the other fault.
         Some(_) if shard.shared.replica_faults.get(&id).is_some() => partition.with_log(|log| log.set_damaged(true)),
         Some(_) => partition.suspect(gap.start..gap.start.plus(1)),
@@ -196,7 +196,9 @@ pub(in crate::shard) fn close_inconsistent(shard: &Rc<Shard>, partition: &Rc<Par
 pub async fn verify_suspects(shard: Rc<Shard>) {
     while !shard.is_stopping() {
         let (id, offsets) = shard.replication.suspect_logs.next().await;
-        if matches!(shard.shared.replica_faults.get(&id), None | Some(ReplicaFault::Rebuilding))
+        let fault = shard.shared.replica_faults.get(&id);
+        if matches!(fault, None | Some(ReplicaFault::Rebuilding))
+            || (fault == Some(ReplicaFault::Damaged) && is_only_replica(&shard, &id))
             || shard.partition(&id).is_some_and(|it| is_only_copy_to_upload(&shard, &it, offsets.start))
         {
             verify(&shard, id, offsets).await;
@@ -215,14 +217,20 @@ async fn verify(shard: &Rc<Shard>, id: TopicIdPartition, Range { start: offset, 
         Verdict::Intact(next) => return partition.suspect(next..end),
         Verdict::Compacted => return partition.set_gaps(Gaps::Accepted),
         Verdict::Gap(next) => (Some(next), format!("the records from offset {offset} to {next} are missing")),
-        Verdict::Damaged(why) => {
+        // No repair will come, and readers could never reach the later records.
+        Verdict::Unreadable(_)
+            if is_only_replica(shard, &id) && rewrite_incomplete(shard, &partition, offset).await =>
+        {
+            return partition.suspect(offset.plus(1)..end);
+        }
+        Verdict::Damaged(why) | Verdict::Unreadable(why) => {
             (None, format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()))
         }
     };
     // The damage would stop all uploads, and the disk would fill.
     if gap_end.is_none()
         && is_only_copy_to_upload(shard, &partition, offset)
-        && set_damage_aside(shard, &partition, offset).await
+        && set_damage_aside(shard, &partition, vec![offset]).await
     {
         return;
     }

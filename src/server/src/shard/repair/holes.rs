@@ -72,14 +72,38 @@ pub(super) fn start(shard: &Rc<Shard>, partition: &Rc<Partition>) {
     }
 }
 
-/// For an only replica: moves the damaged bytes of the segment with `offset` to a stray log. True if that is done.
-pub(super) async fn set_damage_aside(shard: &Rc<Shard>, partition: &Partition, offset: Offset) -> bool {
+/// For an only replica: writes the segments from `offset` on again whose files are missing or short. A read also needs the
+/// transaction indexes of later segments. True if there were any, and that is done.
+pub(super) async fn rewrite_incomplete(shard: &Rc<Shard>, partition: &Partition, offset: Offset) -> bool {
+    let (mut next, mut incomplete) = (offset, Vec::new());
+    while next < partition.written_offset() && !shard.is_stopping() {
+        let segment = partition.with_log(|log| log.repair_segment(next));
+        let at = std::mem::replace(&mut next, segment.end());
+        if partition.disk().run_read(move || segment.has_all_files()).await.is_ok_and(|has_all| !has_all) {
+            incomplete.push(at);
+        }
+        next = next.max(at.plus(1));
+    }
+    !incomplete.is_empty() && set_damage_aside(shard, partition, incomplete).await
+}
+
+/// For an only replica: keeps the intact batches of the segments with `offsets`, and moves the rest to a stray log. True if
+/// that is done.
+pub(super) async fn set_damage_aside(shard: &Rc<Shard>, partition: &Partition, mut offsets: Vec<Offset>) -> bool {
     let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::Repair) else { return false };
-    let is_done = matches!(Repairer::new(shard, partition, lease).round(&mut vec![offset]).await, Ok((None, _)));
+    let is_done = matches!(Repairer::new(shard, partition, lease).round(&mut offsets).await, Ok((None, _)));
     if is_done {
         shard.shared.log_warnings.clear(WarningKind::Repair, &partition.id);
+        drop(partition.update_gaps(GapHistory::forget_sizes).await);
+        resume_compaction(shard, &partition.id);
     }
     is_done
+}
+
+fn resume_compaction(shard: &Rc<Shard>, id: &TopicIdPartition) {
+    shard.maintenance.cleaner.forget(id);
+    shard.shared.log_warnings.clear(WarningKind::Compaction, id);
+    wake_cleaner(shard);
 }
 
 impl Repairer {
@@ -146,8 +170,7 @@ impl Repairer {
         let were_holes_skipped = Cell::new(false);
         or(self.repair_all(), self.keep_deadlines(&were_holes_skipped)).await?;
         self.accept_as_it_is().await?;
-        shard.maintenance.cleaner.forget(&id);
-        shard.shared.log_warnings.clear(WarningKind::Compaction, &id);
+        resume_compaction(shard, &id);
         if were_holes_skipped.get() {
             shard.coordinators.reload_repaired(shard, &self.partition()?);
         }
