@@ -126,6 +126,13 @@ def test_acknowledged_records_that_an_unclean_election_drops_stay_in_a_stray_log
         cluster[1].start()
     (marker,) = wait_for(lambda: list(cluster[1].data.glob(f"t-0.*-stray/t-0/corelog-stray.{cause}")), "the stray log", 30)
     assert any(b"only on the first" in segment.read_bytes() for segment in marker.parent.glob("*.log"))
+    if cause == "truncation":
+        restore = lambda: stray_logs(cluster[1], "--restore", marker.parents[1], "--topic", "t", "--bootstrap-server", cluster[2].address, check=False)
+        cluster[1].stop()
+        cluster.wait_for_isr("t", [2])
+        assert "is not in sync, so it cannot tell" in restore().err and cluster.high_watermark("t") == 1
+        cluster.start().wait_for_isr("t")
+        assert "Restored 1 records" in restore().out
 
 
 def test_remote_segments_outlive_metadata_that_lacks_their_topic(make_broker, tmp_path):

@@ -23,10 +23,10 @@ pub(super) struct Deletions {
 }
 
 impl Deletions {
-    /// `log` is the directory of the partition's replica.
-    pub fn find(stray: &StrayLog, log: &Path, config: &Config) -> io::Result<Self> {
+    /// `log` is the directory of the partition's replica, whose checkpoint may be older than the leader's `log_start`.
+    pub fn find(stray: &StrayLog, log: &Path, log_start: Offset, config: &Config) -> io::Result<Self> {
         let checkpoint = |file| read_checkpoint(&log.with_file_name(file), &stray.partition);
-        let log_start = checkpoint(LOG_STARTS)?.unwrap_or_default();
+        let log_start = checkpoint(LOG_STARTS)?.unwrap_or_default().max(log_start);
         let gaps = GapHistory::read(log)?.with_checkpoint(checkpoint(CLEANED)?);
         if gaps.compacted_before == Offset::ZERO && !is_compacted(&stray.partition.topic, config)? {
             return Ok(Self { log_start, keys: None });

@@ -2,25 +2,30 @@
 
 use super::deletions::Deletions;
 use super::{about, failed};
+use crate::client::offsets::EARLIEST;
 use crate::client::producer::{NewRecord, Producer, ProducerConfig};
-use crate::client::{Cluster, Options};
+use crate::client::{ClientError, Cluster, Options};
 use crate::commands::records::console_producer::producer;
 use crate::commands::{Streams, ToolError, connect};
 use clap::Args;
 use corelog_base::{Offset, ProducerId, TimestampMs};
 use corelog_config::Config;
+use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
 use corelog_log::format::files::read_partition_metadata;
 use corelog_log::removal::comparison::{LogBatches, LogCursor};
 use corelog_log::removal::stray::StrayLog;
 use corelog_record::control::EndTxnMarker;
 use corelog_record::{BatchView, Records};
 use corelog_ring::fs;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 const BUFFERED_BYTES_MAX: usize = 4 << 20;
+const NO_REPLICA: &str = "This node has no replica of that partition";
+const OUT_OF_SYNC: &str = "This node's replica of that partition is not in sync";
+const UNKNOWN_PARTITION: &str = "This node's replica of that partition may not be in sync";
 
 #[derive(Debug, Args)]
 pub struct Target {
@@ -41,26 +46,36 @@ pub struct Target {
 pub fn run(stray: &StrayLog, config: &Config, target: &Target, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     let properties = target.command_config.as_deref().map(connect::load).transpose()?.unwrap_or_default();
     let options = Options::of(target.bootstrap_server.as_deref().unwrap_or_default(), "stray-logs", &properties)?;
-    let (mut producer, topic) = (
-        producer(Cluster::new(options), ProducerConfig::of(&properties)?),
-        target.topic.as_deref().unwrap_or_default(),
-    );
+    let (mut cluster, topic) = (Cluster::new(options), target.topic.as_deref().unwrap_or_default());
+    let producer_config = ProducerConfig::of(&properties)?;
     let dirs = stray.path.parent().into_iter().chain(config.log_dirs.iter().map(PathBuf::as_path));
     let live = dirs.map(|dir| dir.join(stray.partition.to_string())).find(|path| fs::exists(path));
     let is_same_topic = |path: &&PathBuf| {
         stray.topic_id.is_none() || read_partition_metadata(path).is_ok_and(|id| id == stray.topic_id)
     };
     let replica = live.as_ref().filter(is_same_topic);
-    if replica.is_none() && topic == &*stray.partition.topic && !target.include_deleted {
-        return Err(failed(
-            "This node has no replica of that partition, so it cannot tell which records were deleted or overwritten since. \
-             Restore to another topic, or add --include-deleted",
-        ));
+    let is_to_own_topic = topic == &*stray.partition.topic;
+    let (mut doubt, mut log_start) = (replica.is_none().then_some(NO_REPLICA), Offset::ZERO);
+    if let Some(replica) = replica.filter(|_| !target.include_deleted) {
+        let meta = replica.with_file_name(META_PROPERTIES);
+        let node = MetaProperties::parse(&fs::read(&meta).map_err(about(&meta))?).map_err(failed)?.node_id;
+        match partition_state(&mut cluster, stray, node) {
+            Ok(Some((is_in_sync, start))) => (doubt, log_start) = ((!is_in_sync).then_some(OUT_OF_SYNC), start),
+            Err(error) if is_to_own_topic => return Err(error.into()),
+            // The target may be another cluster.
+            Ok(None) | Err(_) => doubt = Some(UNKNOWN_PARTITION),
+        }
+    }
+    if let Some(doubt) = doubt.filter(|it| *it != UNKNOWN_PARTITION && is_to_own_topic && !target.include_deleted) {
+        return Err(failed(format!(
+            "{doubt}, so it cannot tell which records were deleted or overwritten since. Restore to another topic, or add \
+             --include-deleted"
+        )));
     }
     let deletions = replica
         .filter(|_| !target.include_deleted)
-        .map(|path| Deletions::find(stray, path, config).map_err(about(path)));
-    let (deletions, is_unchecked) = (deletions.transpose()?.unwrap_or_default(), replica.is_none());
+        .map(|path| Deletions::find(stray, path, log_start, config).map_err(about(path)));
+    let (deletions, mut producer) = (deletions.transpose()?.unwrap_or_default(), producer(cluster, producer_config));
     let mut log = live.map(|path| LogCursor::open(&path).map_err(about(&path))).transpose()?;
     let unreadable = &about(&stray.path);
     let (outcomes, mut batches) =
@@ -95,13 +110,26 @@ pub fn run(stray: &StrayLog, config: &Config, target: &Target, streams: &mut Str
             streams.document(),
             "Also left out: {deleted} that were or may have been deleted or overwritten since. --include-deleted restores them."
         )?;
-    } else if is_unchecked {
-        writeln!(
-            streams.document(),
-            "This node has no replica of that partition, so it cannot tell which of them were deleted since."
-        )?;
+    }
+    if let Some(doubt) = doubt {
+        writeln!(streams.document(), "{doubt}, so it cannot tell which of them were deleted since.")?;
     }
     Ok(())
+}
+
+/// Whether the replica of `node` is in sync, and where the partition starts. `None` if the cluster does not have it.
+fn partition_state(cluster: &mut Cluster, stray: &StrayLog, node: i32) -> Result<Option<(bool, Offset)>, ClientError> {
+    let name = &stray.partition;
+    let topics = cluster.topics()?;
+    let topic = topics.get(&*name.topic).filter(|it| stray.topic_id.is_none_or(|id| id == it.id));
+    let Some(partition) = topic.and_then(|it| it.partitions.iter().find(|it| it.index == name.partition)) else {
+        return Ok(None);
+    };
+    if partition.leader.is_none() {
+        return Ok(Some((false, Offset::ZERO)));
+    }
+    let start = cluster.offsets_at(&BTreeSet::from([name.clone()]), EARLIEST)?.into_values().next();
+    Ok(Some((partition.isr.contains(&node), Offset(start.unwrap_or(0)))))
 }
 
 /// Whether each transaction was committed, by producer and the offset of its marker.
