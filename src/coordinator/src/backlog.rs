@@ -37,6 +37,11 @@ impl Backlog {
         }
     }
 
+    /// The size of the records that have no outcome yet.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     fn resize(&mut self, bytes: usize) {
         self.bytes = bytes;
         self.budget.set(&mut self.charge, bytes - bytes % STEP_BYTES);

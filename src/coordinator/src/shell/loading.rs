@@ -6,8 +6,11 @@ use crate::machine::{Crash, Entry, Machine, Unreadable};
 use corelog_base::{ErrorCode, TopicPartition};
 use corelog_metadata::MetadataDelta;
 use corelog_ring::{clock, runtime};
+use std::collections::VecDeque;
 
 const ENTRIES_FREED_PER_TURN: usize = 2_000;
+/// A load may write every offset again, and all coordinators of a node may load together.
+const UNWRITTEN_BYTES_MAX: usize = 256 << 10;
 
 impl<M: Machine> Coordinator<M> {
     pub(super) async fn load(&self) -> bool {
@@ -85,6 +88,9 @@ impl<M: Machine> Coordinator<M> {
                 break;
             }
             runtime::yield_now().await;
+            if self.state.borrow().backlog.bytes() >= UNWRITTEN_BYTES_MAX {
+                self.write_backlog().await;
+            }
             if self.phase.get() != Phase::Loading {
                 self.unload().await;
                 return false;
@@ -98,6 +104,19 @@ impl<M: Machine> Coordinator<M> {
         });
         self.config.budget.note_loaded();
         true
+    }
+
+    /// Returns when all appends have their outcome, or the coordinator has resigned.
+    async fn write_backlog(&self) {
+        let mut writing = VecDeque::new();
+        while self.phase.get() == Phase::Loading {
+            self.write(&mut writing, clock::now());
+            let Some(first) = writing.pop_front() else { return };
+            let outcome = first.await;
+            if self.phase.get() == Phase::Loading {
+                self.written(outcome);
+            }
+        }
     }
 
     pub(super) async fn unload(&self) {

@@ -282,6 +282,32 @@ fn after_a_crash_offsets_beyond_their_logs_end_are_answered_as_that_end_and_stay
 }
 
 #[test]
+fn a_load_that_resets_many_offsets_waits_for_their_writes() {
+    runtime::block_on_test(async {
+        let log = Rc::new(MemoryLog::default());
+        let coordinator = active(&log).await;
+        let groups = Vec::from_iter((0..600).map(|number| format!("{number:02000}")));
+        for group in &groups {
+            assert_eq!(error_of(commit(&coordinator, group, 500)).await, 0);
+        }
+        coordinator.resign(clock::now());
+        log.crash_ends.set(Some((log.end.get(), 100)));
+        log.held.set(true);
+        let coordinator = start(&log);
+        while log.waiting.borrow().is_empty() {
+            runtime::yield_now().await;
+        }
+        let unwritten: usize = log.waiting.borrow().iter().map(|(_, batch)| batch.len()).sum();
+        assert!(coordinator.phase() == Phase::Loading && unwritten < 600_000, "{unwritten} bytes");
+        log.release(Ok(()));
+        while coordinator.phase() == Phase::Loading || log.end.get() < 1200 {
+            runtime::yield_now().await;
+        }
+        assert_eq!(fetch(&coordinator, &groups[599]).await, 100);
+    });
+}
+
+#[test]
 fn other_tasks_run_between_timers_that_are_due_together() {
     runtime::block_on_test(async {
         let log = Rc::new(MemoryLog::default());
