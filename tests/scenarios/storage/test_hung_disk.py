@@ -15,11 +15,11 @@ from harness.cluster import CORELOG as CORELOG_NODE
 from harness.cluster import wait_for
 from harness.logs import delete_records
 from harness.loopfs import FaultyFs, LoopFs
-from harness.observe import ADMIN
+from harness.observe import ADMIN, metric
 from harness.paths import CORELOG, SCRATCH
 from harness.process import run
 from harness.tiered import EARLIEST_LOCAL, Standalone, Topic, health, plugin_properties
-from harness.wire import Connection, encode
+from harness.wire import Connection, decode, encode
 
 pytestmark = [pytest.mark.corelog, pytest.mark.loop_mount]
 #: each takes a segment
@@ -67,11 +67,13 @@ def produce_briefly(node, topic, producer_id=-1, partitions=(0,), value=VALUE):
 
 def test_the_backlog_of_a_hung_disk_is_bounded_and_leaves_memory_for_other_producers(large_disk, make_broker, tmp_path):
     healthy = tmp_path / "healthy"
-    broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, corelog_cores=1)
+    broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, **WATCHED)
     # 128 MiB for frames, and 32 MiB for each backlog.
     broker.prefix = ["prlimit", f"--data={512 << 20}"]
     node, topic, hung_topic = start_with_a_topic_on_each_disk(broker, healthy, segment_bytes=1 << 20)
     with ThreadPoolExecutor(8) as pool, frozen(large_disk):
+        assert produce_briefly(node, hung_topic) == REQUEST_TIMED_OUT
+        wait_for(lambda: "log dir is stalled" in broker.tail(), "the disk has stalled", 30)
         errors = list(pool.map(lambda id: produce_briefly(node, hung_topic, id), range(250)))
         # If only the retry of an accepted batch were refused, its producer would write it again under a new epoch.
         retried = [produce_briefly(node, hung_topic, errors.index(error)) for error in (REQUEST_TIMED_OUT, KAFKA_STORAGE_ERROR)]
@@ -79,11 +81,11 @@ def test_the_backlog_of_a_hung_disk_is_bounded_and_leaves_memory_for_other_produ
         assert set(errors) == {REQUEST_TIMED_OUT, KAFKA_STORAGE_ERROR}
         assert errors.count(REQUEST_TIMED_OUT) * len(VALUE) < 40 << 20
         assert node.produce(topic, [VALUE]) == 0
-    wait_for(lambda: node.high_watermark(hung_topic) == 1 + errors.count(REQUEST_TIMED_OUT), "the backlog is written", 60)
+    wait_for(lambda: node.high_watermark(hung_topic) == 2 + errors.count(REQUEST_TIMED_OUT), "the backlog is written", 60)
     assert node.produce(hung_topic, [VALUE]) == 0
 
 
-def test_a_backlog_limits_the_requests_in_flight_only_of_its_own_producers(large_disk, make_cluster, tmp_path):
+def test_a_slow_disk_refuses_nothing_and_limits_the_requests_in_flight_only_of_its_own_producers(large_disk, make_cluster, tmp_path):
     stays_in_sync = {"replica.lag.time.max.ms": 3_600_000, "broker.session.timeout.ms": 3_600_000}
     cluster, healthy = make_cluster(CORELOG_NODE, CORELOG_NODE, controllers=[CORELOG_NODE], **stays_in_sync), tmp_path / "healthy"
     leader = cluster[1].configure(corelog_shards=1, corelog_log_dir_stall_timeout_ms=3_600_000)
@@ -96,8 +98,9 @@ def test_a_backlog_limits_the_requests_in_flight_only_of_its_own_producers(large
         return encode(0, 9, {"Acks": -1, "TimeoutMs": timeout_ms, "TopicData": topic_data("t", producer_id, [partition])})
 
     with frozen(large_disk), Connection(leader.address) as connection:
-        for producer_id in range(45):
-            connection.ask_bytes(0, 9, produce(slow, producer_id, 1))
+        # More than its share, but the disk has not stalled.
+        responses = [decode(0, 9, connection.ask_bytes(0, 9, produce(slow, producer_id, 1))) for producer_id in range(70)]
+        assert {it["Responses"][0]["PartitionResponses"][0]["ErrorCode"] for it in responses} == {REQUEST_TIMED_OUT}
         # The follower is frozen, so none of these is answered.
         for _ in range(5):
             connection.send_bytes(0, 9, produce(fast, -1, 600_000))
@@ -123,6 +126,40 @@ def test_the_backlog_of_a_stalled_disk_is_bounded_for_producers_that_are_not_ide
         errors = list(pool.map(lambda _: produce_briefly(node, hung_topic), range(250)))
         assert errors.count(REQUEST_TIMED_OUT) * len(VALUE) < 40 << 20
         assert node.produce(topic, [VALUE]) == 0
+        # A refusal would lose the first record, and let the second be overtaken.
+        received = metric(broker, "corelog_core_batches_total")
+        connection = Connection(broker.address)
+        for acks, timeout_ms in [(0, 1), (1, 600_000)]:
+            connection.send_bytes(0, 9, encode(0, 9, {"Acks": acks, "TimeoutMs": timeout_ms, "TopicData": topic_data(hung_topic, value=b"waits")}))
+        wait_for(lambda: metric(broker, "corelog_core_batches_total") == received + 2, "both batches are accepted", 30)
+    wait_for(lambda: node.high_watermark(hung_topic) == 4 + errors.count(REQUEST_TIMED_OUT), "the backlog is written", 60)
+    connection.close()
+
+
+@pytest.mark.parametrize("stall_timeout_ms", [3_600_000, 8000], ids=["slow", "hung"])
+def test_topics_that_wait_for_a_brokers_only_disk_cost_it_no_other_replica(large_disk, make_cluster, stall_timeout_ms):
+    cluster, data = make_cluster(CORELOG_NODE, CORELOG_NODE, controllers=[CORELOG_NODE]), large_disk.path / "data"
+    cluster[1].configure(metadata_log_dir=cluster[1].directory / "metadata", corelog_log_dir_stall_timeout_ms=stall_timeout_ms)
+    cluster[1].log_dirs = [data]
+    cluster.start()
+    for topic in ("kept", "deleted"):
+        cluster.create_topic(topic, [[1, 2]])
+        assert cluster.produce(topic, [b"old"]) == 0
+    new = {"Name": "new", "NumPartitions": -1, "ReplicationFactor": -1, "Assignments": [{"PartitionIndex": 0, "BrokerIds": [1, 2]}]}
+    with frozen(large_disk):
+        cluster.ask(19, 5, cluster[2], Topics=[new])
+        cluster.ask(20, 5, cluster[2], TopicNames=["deleted"], TimeoutMs=30000)
+        cluster.create_topic("later", [[2]], via=cluster[2])
+        if stall_timeout_ms < 60_000:
+            cluster.wait_for_leader("new", 2)
+            assert health(cluster[1])["stalled_log_dirs"] == [str(data)]
+        else:
+            assert cluster.partitions("new")[0].isr == {1, 2}
+        kept = cluster.partitions("kept")[0]
+        assert (kept.leader, kept.leader_epoch, kept.isr) == (1, 0, {1, 2})
+    cluster.wait_for_isr("new")
+    wait_for(lambda: cluster.produce("new", [b"new"]) == 0, "the new topic takes a record", 30)
+    assert not any(text in cluster[1].read_log() for text in ("fence this broker", "log dir is stalled", "unclean"))
 
 
 def test_writes_that_hang_leave_descriptors_for_another_disk(large_disk, make_broker, tmp_path):

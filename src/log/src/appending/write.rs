@@ -3,6 +3,7 @@
 use crate::appending::queue::{Queued, QueuedBatch};
 use crate::backup::BackupHold;
 use crate::core::Log;
+use crate::directories::health::DirHealth;
 use crate::error::WriteError;
 use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::format::index::{OffsetEntry, TimeEntry};
@@ -20,6 +21,9 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// A long job is written in parts of more than this, so that a slow disk shows progress. A smaller part might be written on the core.
+const PART_BYTES: usize = 2 << 20;
 
 /// A segment to close and one to open, before the data is written.
 #[derive(Debug)]
@@ -67,6 +71,8 @@ pub struct WriteJob {
     index_bytes: (usize, usize),
     /// Of [`Self::try_run`], for [`Self::run`] to handle.
     error: Option<io::Error>,
+    /// Told of each part of a long job. Most have none.
+    health: Option<DirHealth>,
 }
 
 /// What became of a write job.
@@ -105,6 +111,7 @@ impl Log {
             batches: VecDeque::new(),
             index_bytes: (0, 0),
             error: None,
+            health: None,
         };
         if self.needs_prelude() {
             self.take_batches_of_one_segment(&mut job);
@@ -113,6 +120,7 @@ impl Log {
             // The job takes the queue with its allocation, so an idle log holds none.
             job.batches = std::mem::take(&mut self.queue);
         }
+        job.health = (job.batches.len() > 1 && job.len() > PART_BYTES).then(|| self.health.clone());
         self.writing = true;
         Some(job)
     }
@@ -339,7 +347,16 @@ impl WriteJob {
             }
         }
         let Some(file) = &self.file else { return Err(io::Error::other("the segment is not open")) };
-        file.write_vectored(self.parts(), self.position).await
+        let Some(health) = &self.health else { return file.write_vectored(self.parts(), self.position).await };
+        let (mut rest, mut position) = (self.parts().into_iter().peekable(), self.position);
+        while rest.peek().is_some() {
+            let mut len = 0;
+            let part = std::iter::from_fn(|| rest.next_if(|_| len <= PART_BYTES).inspect(|it| len += it.len()));
+            file.write_vectored(Vec::from_iter(part), position).await?;
+            position += len as u64;
+            health.note_written();
+        }
+        Ok(())
     }
 
     /// `txn_index` is the transaction index that the job may have written to, and its length before.

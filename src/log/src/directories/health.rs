@@ -1,7 +1,8 @@
 //! How a log directory is: in order, full, stalled, or failed for good.
 
+use corelog_base::Instant;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 /// Shared by a log directory and its logs on all cores. A write or fsync that failed is known to all of them at once:
 /// after it nothing in the directory is acknowledged, whatever is under way. That never ends. A full disk does: until
@@ -16,20 +17,55 @@ struct State {
     cared_for: AtomicBool,
     told: AtomicBool,
     stalled: AtomicBool,
+    stalled_at: AtomicU64,
     unresponsive: AtomicBool,
-    /// The writes that wait for the disk, in two groups. New ones join the current group while the other one drains.
-    waiting: [AtomicUsize; 2],
-    current_group: AtomicBool,
+    /// By [`Wait`].
+    waits: [Waits; 2],
+    /// A write that had to wait has got further since the last check.
+    has_written: AtomicBool,
     backlog_bytes: AtomicUsize,
 }
 
-/// A write that waits for the disk, until this is dropped.
+/// What producers wait for.
+#[derive(Clone, Copy, Debug)]
+pub enum Wait {
+    Write,
+    Flush,
+}
+
+/// The waits of one kind, in two groups. New ones join the current group while the other one drains.
+#[derive(Debug, Default)]
+struct Waits {
+    groups: [AtomicUsize; 2],
+    current_group: AtomicBool,
+}
+
+impl Waits {
+    fn group(&self, group: bool) -> &AtomicUsize {
+        &self.groups[usize::from(group)]
+    }
+
+    /// False while one goes on that began before the last call that returned true.
+    fn has_drained(&self) -> bool {
+        let older = !self.current_group.load(Ordering::Relaxed);
+        let has_drained = self.group(older).load(Ordering::Relaxed) == 0;
+        if has_drained {
+            self.current_group.store(older, Ordering::Relaxed);
+        }
+        has_drained
+    }
+}
+
+/// A write or flush that waits for the disk, until this is dropped.
 #[derive(Debug)]
-pub struct WaitingWrite(DirHealth, bool);
+pub struct WaitingWrite(DirHealth, Wait, bool);
 
 impl Drop for WaitingWrite {
     fn drop(&mut self) {
-        self.0.waiting(self.1).fetch_sub(1, Ordering::Relaxed);
+        self.0.waits(self.1).group(self.2).fetch_sub(1, Ordering::Relaxed);
+        if matches!(self.1, Wait::Write) {
+            self.0.note_written();
+        }
     }
 }
 
@@ -75,16 +111,21 @@ impl DirHealth {
     }
 
     /// Counts a write or flush that producers wait for and that did not complete at once.
-    pub fn begin_wait(&self) -> WaitingWrite {
-        let group = self.0.current_group.load(Ordering::Relaxed);
-        self.waiting(group).fetch_add(1, Ordering::Relaxed);
-        WaitingWrite(self.clone(), group)
+    pub fn begin_wait(&self, kind: Wait) -> WaitingWrite {
+        let group = self.waits(kind).current_group.load(Ordering::Relaxed);
+        self.waits(kind).group(group).fetch_add(1, Ordering::Relaxed);
+        WaitingWrite(self.clone(), kind, group)
+    }
+
+    /// A part of a long write is done.
+    pub(crate) fn note_written(&self) {
+        self.0.has_written.store(true, Ordering::Relaxed);
     }
 
     /// Whether a [`WaitingWrite`] exists.
     #[inline]
     pub fn has_waiting_writes(&self) -> bool {
-        self.0.waiting.iter().any(|count| count.load(Ordering::Relaxed) > 0)
+        self.0.waits.iter().flat_map(|waits| &waits.groups).any(|count| count.load(Ordering::Relaxed) > 0)
     }
 
     /// The bytes of batches that arrived behind waiting writes, and are still in memory.
@@ -92,26 +133,34 @@ impl DirHealth {
         &self.0.backlog_bytes
     }
 
-    fn waiting(&self, group: bool) -> &AtomicUsize {
-        &self.0.waiting[usize::from(group)]
+    fn waits(&self, kind: Wait) -> &Waits {
+        &self.0.waits[kind as usize]
     }
 
-    /// For one periodic caller. False while a write waits that began before the last call that returned true.
+    /// For one periodic caller. False while a write or flush waits that began before the last call that returned true.
+    ///
+    /// A disk that producers outrun lets writes wait for any time, and is slow, not stalled: a change of leader would not help,
+    /// and lose records with acks=1. So other writes' progress counts too, unless only the page cache takes them.
     pub fn check_progress(&self) -> bool {
-        let older = !self.0.current_group.load(Ordering::Relaxed);
-        let has_drained = self.waiting(older).load(Ordering::Relaxed) == 0;
-        if has_drained {
-            self.0.current_group.store(older, Ordering::Relaxed);
-        }
-        has_drained
+        let is_slow = self.0.has_written.swap(false, Ordering::Relaxed) && !self.0.unresponsive.load(Ordering::Relaxed);
+        let (writes, flushes) = (self.waits(Wait::Write).has_drained(), self.waits(Wait::Flush).has_drained());
+        flushes && (writes || is_slow)
     }
 
     /// Returns the previous value.
-    pub fn set_stalled(&self, is_stalled: bool) -> bool {
-        self.0.stalled.swap(is_stalled, Ordering::Relaxed)
+    pub fn set_stalled(&self, is_stalled: bool, now: Instant) -> bool {
+        if is_stalled && !self.is_stalled() {
+            self.0.stalled_at.store(now.0, Ordering::Relaxed);
+        }
+        self.0.stalled.swap(is_stalled, Ordering::AcqRel)
     }
 
-    /// True while a write has waited for longer than `corelog.log.dir.stall.timeout.ms`.
+    /// When the current stall was declared.
+    pub fn stalled_since(&self) -> Option<Instant> {
+        self.0.stalled.load(Ordering::Acquire).then(|| Instant(self.0.stalled_at.load(Ordering::Relaxed)))
+    }
+
+    /// True once there was no [progress](Self::check_progress) for `corelog.log.dir.stall.timeout.ms`.
     pub fn is_stalled(&self) -> bool {
         self.0.stalled.load(Ordering::Relaxed)
     }
@@ -137,21 +186,32 @@ impl DirHealth {
 mod tests {
     use super::*;
 
+    /// The checks while one wait of `kind` hangs, and others of both kinds complete.
+    fn progress_beside(health: &DirHealth, kind: Wait) -> [bool; 3] {
+        let _hanging = health.begin_wait(kind);
+        assert!(health.check_progress());
+        [(); 3].map(|()| {
+            drop([health.begin_wait(Wait::Write), health.begin_wait(Wait::Flush)]);
+            health.check_progress()
+        })
+    }
+
     #[test]
-    fn one_write_that_hangs_is_noticed_among_others_that_complete() {
+    fn a_long_write_is_no_stall_while_the_disk_responds_and_completes_others() {
         let health = DirHealth::default();
-        let mut passing = health.begin_wait();
-        for _ in 0..3 {
-            assert!(health.check_progress());
-            drop(std::mem::replace(&mut passing, health.begin_wait()));
-        }
-        let hanging = health.begin_wait();
+        assert_eq!(progress_beside(&health, Wait::Write), [true; 3]);
+        assert_eq!(progress_beside(&health, Wait::Flush), [false; 3]);
+        health.set_unresponsive(true);
+        assert_eq!(progress_beside(&health, Wait::Write), [false; 3]);
         assert!(health.check_progress());
-        for _ in 0..3 {
-            drop(std::mem::replace(&mut passing, health.begin_wait()));
-            assert!(!health.check_progress());
-        }
-        drop(hanging);
-        assert!(health.check_progress());
+    }
+
+    #[test]
+    fn an_only_write_makes_progress_by_its_parts() {
+        let health = DirHealth::default();
+        let _long = health.begin_wait(Wait::Write);
+        assert_eq!([health.check_progress(), health.check_progress()], [true, false]);
+        health.note_written();
+        assert_eq!([health.check_progress(), health.check_progress()], [true, false]);
     }
 }

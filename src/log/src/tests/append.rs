@@ -1,3 +1,4 @@
+use crate::directories::health::Wait;
 use crate::test_support::*;
 use crate::{AppendError, AppendOrigin, LogConfig, TimestampType, WriteError};
 use corelog_base::{LeaderEpoch, Offset, ProducerId, TimestampMs};
@@ -171,6 +172,19 @@ fn a_follower_takes_the_leaders_bytes_offsets_and_epochs() {
     assert_eq!(read(&mut follower, 0, u32::MAX, 3, true).unwrap(), bytes);
     assert_eq!(follower.epochs(), leader.epochs());
     assert_eq!(follower.end_of_epoch(LeaderEpoch(3)).end_offset, Offset(2));
+}
+
+#[test]
+fn a_long_job_is_written_in_parts_that_count_as_progress() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    (0..20).for_each(|at| _ = accept(&mut log, batch(1, 300_000, at)).unwrap());
+    let health = log.health().clone();
+    let _waiting = health.begin_wait(Wait::Write);
+    assert_eq!([health.check_progress(), health.check_progress()], [true, false]);
+    write(&mut log);
+    assert!(health.check_progress());
+    assert_eq!(all(&mut log), Vec::from_iter((0..20).map(|offset| (offset, offset))));
 }
 
 #[test]

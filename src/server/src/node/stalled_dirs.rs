@@ -57,7 +57,7 @@ impl Stall {
 }
 
 pub fn set_stalled(dir: &LogDir, is_stalled: bool) {
-    match (dir.health().set_stalled(is_stalled), is_stalled) {
+    match (dir.health().set_stalled(is_stalled, clock::mono()), is_stalled) {
         (false, true) => tracing::error!(
             dir = %dir.path().display(),
             "log dir is stalled: a write has not completed within corelog.log.dir.stall.timeout.ms"
@@ -123,7 +123,7 @@ pub async fn find_hung_dirs(shared: &SharedServices) {
     for (dir, probe) in dirs.iter().zip(probes) {
         dir.health().set_unresponsive(before(deadline, probe).await.is_none());
         // A disk that answers again gets its clean stop. One can answer the probe while its writes hang.
-        dir.health().set_stalled(dir.health().is_stalled() && dir.health().has_waiting_writes());
+        dir.health().set_stalled(dir.health().is_stalled() && dir.health().has_waiting_writes(), clock::mono());
     }
 }
 

@@ -2,15 +2,19 @@
 //!
 //! A batch keeps its whole frame in the receive budget until it is written, and all disks share that budget. So batches for a
 //! disk that is behind are copied out of their frames, and charged to the disk. From half of the disk's share of the memory on,
-//! its producers' connections are not read while they have much in flight. A full share refuses new batches of idempotent
-//! producers, which retry in order. The others would lose or reorder records, so they are refused only once the disk has stalled.
+//! its producers' connections are not read while they have much in flight.
+//!
+//! A slow disk refuses nothing: whoever is not refused would keep the share full, and starve the others. Once it has stalled,
+//! a full share refuses new batches of idempotent producers, which retry in order. The others would reorder records, so they are
+//! refused only after their timeout, which reorders them anyway. With acks=0 they would lose records, and are never refused.
 
-use super::Partition;
+use super::{AppendAsk, Partition, RequiredAcks};
 use bytes::Bytes;
-use corelog_base::TopicPartition;
+use corelog_base::{Instant, TopicPartition};
 use corelog_log::directories::dir::LogDir;
 use corelog_log::directories::dirs::LogDirs;
 use corelog_log::directories::health::DirHealth;
+use corelog_record::BatchHeader;
 use corelog_ring::process::limits;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -56,6 +60,13 @@ impl Partition {
         }
         let dir = state.log.health();
         !dir.has_waiting_writes() || charge(dir, records, share_of_each(dirs))
+    }
+
+    /// Whether a full backlog may refuse this batch. Otherwise it waits in its frame.
+    pub fn may_refuse_for_backlog(&self, ask: &AppendAsk, now: Instant) -> bool {
+        let Some(since) = self.state.borrow().log.health().stalled_since() else { return false };
+        let is_idempotent = BatchHeader::of(&ask.records).is_some_and(BatchHeader::has_producer);
+        ask.acks != RequiredAcks::None && (is_idempotent || now.since(since) >= ask.deadline.since(now))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::Partition;
 use corelog_base::{ErrorCode, Instant};
+use corelog_log::directories::health::Wait;
 use corelog_log::journal::{Commit, JournalFlush};
 use std::io;
 use std::rc::Rc;
@@ -37,7 +38,7 @@ impl Partition {
         loop {
             self.flush_wanted.set(false);
             // A flush in the background may take long on a healthy disk.
-            let _waiting = self.with_log(|log| log.must_flush().then(|| log.health().begin_wait()));
+            let _waiting = self.with_log(|log| log.must_flush().then(|| log.health().begin_wait(Wait::Flush)));
             let job = self.state.borrow_mut().log.begin_flush();
             let Some(job) = job else { return Ok(closed) };
             let result = job.run().await;

@@ -4,6 +4,7 @@
 
 use super::Partition;
 use corelog_base::ErrorCode;
+use corelog_log::directories::health::Wait;
 use corelog_log::{WriteError, WriteJob, Written};
 use corelog_ring::{clock, errno};
 use std::io;
@@ -89,7 +90,7 @@ impl Partition {
         std::future::poll_fn(move |cx| {
             let poll = std::pin::Pin::new(&mut write).poll(cx);
             if poll.is_pending() {
-                waiting.get_or_insert_with(|| self.with_log(|log| log.health().begin_wait()));
+                waiting.get_or_insert_with(|| self.with_log(|log| log.health().begin_wait(Wait::Write)));
             }
             poll
         })

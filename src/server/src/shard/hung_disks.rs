@@ -1,5 +1,6 @@
 //! Waits that end when a disk hangs, for work that also serves other disks.
 
+use super::Shard;
 use corelog_cluster::peer::before;
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_log::directories::dir::LogDir;
@@ -13,6 +14,21 @@ use std::time::Duration;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Well below the stall timeout, because the caller may hold up the metadata.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Whether a metadata change goes on while a log directory has not done its part. A broker of a cluster would otherwise be
+/// fenced. A standalone node with one directory has nothing else to serve from, so its response waits for the disk.
+pub fn goes_on_without_slow_disks(shard: &Shard) -> bool {
+    shard.shared.log_dirs.dirs().len() > 1 || is_started_member(shard)
+}
+
+/// Whether this core has opened the logs that the broker had before its start. Replicas that it gains later have no records yet.
+pub fn is_started_member(shard: &Shard) -> bool {
+    let identity = &shard.shared.identity;
+    shard.is_member()
+        && shard.with_image(|it| {
+            it.broker(identity.node_id).is_some_and(|own| own.incarnation_id == identity.incarnation_id)
+        })
+}
 
 /// `None` once the disk is known to hang.
 pub async fn unless_hung<T>(dir: &DirHealth, work: impl Future<Output = T> + Unpin) -> Option<T> {

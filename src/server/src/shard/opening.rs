@@ -1,5 +1,6 @@
 //! Opening the logs of the partitions this core gained.
 
+use super::hung_disks::{goes_on_without_slow_disks, is_started_member};
 use super::{Shard, repair};
 use crate::partition::Partition;
 use crate::shard::replicas::WarningKind;
@@ -68,7 +69,8 @@ pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: 
         let (dirs, now) = (shard.shared.log_dirs.clone(), shard.now());
         let had_fault = shard.shared.replica_faults.get(&gained.0).is_some();
         let open = if had_fault { LogDirs::reopen } else { LogDirs::open_or_create };
-        let is_new = dirs.of_partition(&wanted.name).is_none();
+        let was_postponed = shard.is_member() && !had_fault && shard.replicas.is_offline(&gained.0);
+        let is_new = was_postponed || dirs.of_partition(&wanted.name).is_none();
         let open = dirs.choose_disk(&wanted).run_open(move || open(&dirs, &wanted, now));
         opening.push((gained, settings, open, is_new));
     }
@@ -84,9 +86,8 @@ pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: 
             Some(Err(e)) => open_failed(shard, gained.0, &gained.1, &e),
             None => {
                 let (shared, turn) = (shard.shared.clone(), busy_names.enqueue(&gained.1));
-                let waiting = shared.log_dirs.of_partition(&gained.1).map(|dir| dir.health().begin_wait());
                 runtime::spawn(async move {
-                    drop((open.await, waiting));
+                    drop(open.await);
                     shared.busy_names.end(turn);
                 })
                 .detach();
@@ -96,7 +97,7 @@ pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: 
     }
 }
 
-/// Keeps one of several log directories from holding up a metadata change.
+/// Keeps a slow log directory from holding up a metadata change.
 struct DiskWait<'a> {
     shard: &'a Shard,
     /// All directories work at once, so one wait without progress counts for all.
@@ -107,7 +108,7 @@ impl DiskWait<'_> {
     /// `None` if the directory of `name` makes no progress.
     async fn on_disk<T>(&mut self, name: &TopicPartition, work: impl Future<Output = T>) -> Option<T> {
         let (dirs, mut work) = (&self.shard.shared.log_dirs, std::pin::pin!(work));
-        if dirs.dirs().len() < 2 {
+        if !goes_on_without_slow_disks(self.shard) {
             return Some(work.await);
         }
         while !self.has_given_up && !dirs.of_partition(name).is_some_and(|dir| dir.health().is_hung()) {
@@ -121,10 +122,13 @@ impl DiskWait<'_> {
     }
 }
 
-/// The replica is offline until a retry finds its name free.
+/// The replica is offline until a retry finds its name free. The controller hears of a new one only if the disk hangs: if all
+/// replicas gave way at a slow moment, it would take an unclean election to bring one back.
 fn open_later(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition) {
     const CAUSE: &str = "its log directory makes no progress";
-    if shard.is_member() {
+    let is_hung = shard.shared.log_dirs.of_partition(name).is_some_and(|dir| dir.health().is_hung());
+    let may_have_records = !is_started_member(shard) || shard.shared.replica_faults.get(&id).is_some();
+    if shard.is_member() && (is_hung || may_have_records) {
         repair::set_fault(shard, id, name, ReplicaFault::NoResources, CAUSE);
     } else {
         tracing::warn!(topic = %name.topic, partition = %name, error = CAUSE, "cannot open the log; retrying");

@@ -58,8 +58,7 @@ impl Shard {
             return refused;
         }
         if !partition.charge_backlog(&mut ask.records, self.shared.log_dirs.dirs())
-            && (header.is_some_and(|header| header.has_producer())
-                || partition.with_log(|log| log.health().is_stalled()))
+            && partition.may_refuse_for_backlog(&ask, now.mono)
             && partition.leads().is_some()
             && !is_retry(&partition, header)
         {

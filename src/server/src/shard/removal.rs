@@ -4,6 +4,7 @@
 //! [busy](super::replicas::BusyNames).
 
 use super::Shard;
+use super::hung_disks::goes_on_without_slow_disks;
 use super::maintenance::housekeeping::write_checkpoints;
 use super::maintenance::stray_logs;
 use super::replicas::{Lease, Retirement, Turn, retire};
@@ -24,7 +25,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// With several log directories, a metadata change waits no longer for the removals on one of them.
+/// A metadata change waits no longer for the removals in one log directory.
 const REMOVAL_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A replica that no longer serves, and whose files are still there.
@@ -86,7 +87,7 @@ pub(super) async fn remove(
         until_done
     };
     let all_done = join_all(by_dir.into_values().map(start).collect());
-    if shard.shared.log_dirs.dirs().len() > 1 {
+    if goes_on_without_slow_disks(shard) {
         before(shard.now().mono.plus(REMOVAL_WAIT_MAX), all_done).await;
     } else {
         all_done.await;
@@ -109,7 +110,6 @@ async fn remove_files(shard: &Shard, replicas: Vec<Retired>) {
         // A job may have added one while it ended.
         shard.shared.log_warnings.forget(&id);
         dirs.extend(shard.shared.log_dirs.number_of_partition(&name));
-        let _waiting = shard.shared.log_dirs.of_partition(&name).map(|dir| dir.health().begin_wait());
         delete(shard, id, name, removal).await;
         turns.push(turn);
     }

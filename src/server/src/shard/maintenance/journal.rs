@@ -11,6 +11,7 @@ use corelog_base::local::Event;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_log::Log;
 use corelog_log::directories::dir::LogDir;
+use corelog_log::directories::health::Wait;
 use corelog_log::journal::{Commit, FILE_BYTES_MIN, JournalError, JournalFile, JournalFlush};
 use corelog_ring::runtime;
 use futures_lite::future;
@@ -155,7 +156,7 @@ impl Writer {
 
     async fn commit(&mut self) {
         let (shard, journal) = (self.shard.clone(), self.journal.clone());
-        let _counted = journal.log_dir(&shard).health().begin_wait();
+        let _counted = journal.log_dir(&shard).health().begin_wait(Wait::Flush);
         if !self.file.has_room_for(&journal.next_commit.borrow()) {
             self.wait_for_spare().await;
             self.switch_files();

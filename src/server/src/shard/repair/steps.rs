@@ -26,7 +26,7 @@ pub async fn repair(shard: Rc<Shard>, repairs: Vec<(TopicIdPartition, Repair)>) 
         let name = TopicPartition::new(topic.name.clone(), id.partition);
         let dirs = &shard.shared.log_dirs;
         let waits_for_disk = !matches!(repair, Repair::FillHoles | Repair::Release | Repair::Finish);
-        if let Some(dir) = dirs.of_partition(&name).filter(|_| waits_for_disk && dirs.dirs().len() > 1) {
+        if let Some(dir) = dirs.of_partition(&name).filter(|_| waits_for_disk) {
             if hung.is_none() {
                 let due = BTreeSet::from_iter(repairs.iter().filter_map(|(id, _)| {
                     let topic = image.topic_by_id(&id.topic_id)?;
