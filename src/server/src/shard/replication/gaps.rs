@@ -24,8 +24,9 @@ pub(super) fn record_gap(shard: Rc<Shard>, partition: Rc<Partition>, fetch: Fetc
 
 /// Keeps a producer's later commit from closing a transaction whose marker is gone.
 ///
-/// A leader removes a marker only after all records of its transaction, so each of those was aborted or is superseded. This
-/// aborts one such transaction, at an offset that the leader no longer uses. If there is none, the log may pass the gap.
+/// A leader removes a marker only after all records of its transaction, so each of those was aborted, is superseded or is an
+/// expired tombstone. Nothing tells which, and an abort can only keep keys, as `may_differ` warns. This aborts one such
+/// transaction, at an offset that the leader no longer uses. If there is none, the log may pass the gap.
 pub(super) fn end_open_transaction(
     shard: Rc<Shard>,
     partition: Rc<Partition>,
