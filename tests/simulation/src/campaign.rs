@@ -11,8 +11,8 @@ use std::time::Instant;
 
 /// One seed in so many runs twice, and must give the same trace.
 const REPLAY_EVERY: u64 = 23;
-/// A campaign of so many seeds must reach every situation of [`coverage::REQUIRED`].
-const COVERAGE_FROM_SEEDS: u64 = 350;
+/// A campaign of so many seeds must reach every situation of [`coverage::REQUIRED`]. The rarest are in under one seed of 100.
+const COVERAGE_FROM_SEEDS: u64 = 2000;
 
 #[derive(clap::Args)]
 pub struct Options {
