@@ -81,7 +81,8 @@ fn a_node_that_dies_or_talks_rubbish_is_named() {
         let _: Task = line.receive().unwrap();
         (&socket).write_all(b"HTTP/1.1 400 Bad Request\r\n").unwrap();
     });
-    let gone = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    // Nobody can listen on port 0. A released port could go to the next listener.
+    let gone = SocketAddr::from(([127, 0, 0, 1], 0));
     for (bad, said) in [
         (dies, ""),
         (dies_later, ""),

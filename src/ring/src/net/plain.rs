@@ -264,8 +264,8 @@ mod tests {
 
     #[test]
     fn a_port_where_nobody_listens_is_refused() {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let refused = Socket::connect("127.0.0.1", port, Duration::from_secs(5)).unwrap_err();
+        // Nobody can listen on port 0. A released port could go to another test's listener.
+        let refused = Socket::connect("127.0.0.1", 0, Duration::from_secs(5)).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
     }
 }
