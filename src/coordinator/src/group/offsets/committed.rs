@@ -200,7 +200,7 @@ impl Offsets {
         self.partitions(group, topic)?.get(&partition)
     }
 
-    fn partitions(&self, group: &str, topic: &str) -> Option<&TopicOffsets> {
+    pub fn partitions(&self, group: &str, topic: &str) -> Option<&TopicOffsets> {
         self.by_group.get(group)?.get(topic)
     }
 

@@ -1,7 +1,7 @@
 //! Writes the tombstones for the offsets of deleted topics, a few in each step.
 
 use crate::group::in_flight::Then;
-use crate::group::offsets::committed::Key;
+use crate::group::offsets::committed::{Key, TopicOffsets};
 use crate::group::request::Request;
 use crate::group::timers::Timer;
 use crate::group::{Groups, Step};
@@ -18,6 +18,8 @@ pub(in crate::group) struct DeletedTopic {
     ids: Vec<Uuid>,
     /// Earlier groups are done.
     next_group: Option<Arc<str>>,
+    /// Groups that had their tombstones written early, before a commit.
+    finished_groups: BTreeSet<Arc<str>>,
     /// Offsets that a commit for a new topic of this name is about to replace. A tombstone would remove that commit.
     replaced: BTreeSet<Key>,
 }
@@ -26,6 +28,12 @@ impl DeletedTopic {
     /// Whether an offset that was committed with this topic id is to be removed.
     fn covers(&self, id: Uuid) -> bool {
         id.is_zero() || self.ids.contains(&id)
+    }
+
+    /// The offsets of one group in this topic, `name`, that need a tombstone.
+    fn keys_to_remove(&self, group: &Arc<str>, name: &Arc<str>, offsets: &TopicOffsets) -> impl Iterator<Item = Key> {
+        let gone = offsets.iter().filter(|(_, offset)| self.covers(offset.topic_id));
+        gone.map(|(partition, _)| Key::new(group, name, *partition)).filter(|key| !self.replaced.contains(key))
     }
 }
 
@@ -36,14 +44,12 @@ impl Groups {
             let topic = self.deleted_topics.entry(name.as_str().into()).or_default();
             topic.ids.push(*id);
             topic.next_group = None;
+            topic.finished_groups.clear();
             topic.replaced.clear();
         }
         self.remove_unfinished_commits(step);
-        for (name, id) in topics {
-            // If the name is in use again, commits with the new id may be in flight already.
-            if !self.offsets.has_topic(name) || self.image.topic_by_name(name).is_some_and(|topic| topic.id != *id) {
-                self.finish_deletion(name, step);
-            }
+        for (name, _) in topics.iter().filter(|(name, _)| !self.offsets.has_topic(name)) {
+            self.deleted_topics.remove(name.as_str());
         }
         self.continue_deletions(step);
         self.share_topics_deleted(&topics.iter().map(|(_, id)| *id).collect(), step);
@@ -97,21 +103,28 @@ impl Groups {
         }
     }
 
-    /// Tombstones must precede a commit for a new topic of the same name, or they would remove its offsets.
+    /// A group's tombstones must precede its commit for a new topic of the same name, or they would remove its offsets.
     pub(in crate::group) fn finish_deletions_before(&mut self, request: &Request, step: &mut Step) {
         match request {
-            Request::Commit(_, commit) => commit.topics.iter().for_each(|it| self.finish_deletion(&it.name, step)),
+            Request::Commit(_, commit) => {
+                commit.topics.iter().for_each(|it| self.finish_deletion(&commit.group_id, &it.name, step))
+            }
             Request::TxnCommit(_, commit, _) => {
-                commit.topics.iter().for_each(|it| self.finish_deletion(&it.name, step))
+                commit.topics.iter().for_each(|it| self.finish_deletion(&commit.group_id, &it.name, step))
             }
             _ => {}
         }
     }
 
-    fn finish_deletion(&mut self, name: &str, step: &mut Step) {
-        let mut keys = Vec::new();
-        self.collect_deleted(name, usize::MAX, &mut keys);
-        self.remove_offsets(keys, step);
+    fn finish_deletion(&mut self, group: &str, name: &str, step: &mut Step) {
+        let Some(topic) = self.deleted_topics.get_mut(name) else { return };
+        let (group, name): (Arc<str>, Arc<str>) = (group.into(), name.into());
+        if topic.finished_groups.insert(group.clone())
+            && let Some(offsets) = self.offsets.partitions(&group, &name)
+        {
+            let keys = topic.keys_to_remove(&group, &name, offsets).collect();
+            self.remove_offsets(keys, step);
+        }
     }
 
     /// Visits about `left` offsets of topic `name`, and returns the unused part of `left`.
@@ -125,9 +138,9 @@ impl Groups {
                 break;
             }
             left = left.saturating_sub(partitions.len());
-            let gone = partitions.iter().filter(|(_, offset)| topic.covers(offset.topic_id));
-            let gone = gone.map(|(partition, _)| Key::new(group, &name, *partition));
-            keys.extend(gone.filter(|key| !topic.replaced.contains(key)));
+            if !topic.finished_groups.contains(group) {
+                keys.extend(topic.keys_to_remove(group, &name, partitions));
+            }
         }
         left
     }

@@ -312,10 +312,27 @@ fn late_tombstones_of_a_deleted_topic_spare_the_offsets_of_its_successor() {
     w.commits_at_once = false;
     let mut request = World::commit_request("", -1, 6);
     request.topics[0].topic_id = corelog_base::Uuid([9; 16]);
+    w.commit_v(9, request.clone());
+    request.topics[0].partitions[0].partition_index = 1;
     w.commit_v(9, request);
     w.pass(10);
     w.commit_all();
-    assert_eq!((w.offset_if_any(), w.groups.offsets.len()), (Some(6), 1));
+    assert_eq!((w.offset_if_any(), w.groups.offsets.len()), (Some(6), 2));
+}
+
+#[test]
+fn a_commit_for_a_recreated_topic_waits_only_for_its_own_groups_tombstones() {
+    let (mut w, old_id) = (world(), corelog_base::Uuid([9; 16]));
+    for group in (0..1_000).map(|n| format!("a{n}")).chain(["g".to_owned()]) {
+        let mut request = World::commit_request("", -1, 5);
+        (request.group_id, request.topics[0].topic_id) = (group.into(), old_id);
+        w.commit_v(9, request);
+    }
+    w.step(|groups, step| groups.topics_deleted(&[("t".into(), old_id)], step));
+    w.commit("", -1, 6);
+    assert!(w.groups.offsets.len() > 500, "{}", w.groups.offsets.len());
+    (0..10).for_each(|_| w.pass(10));
+    assert_eq!((w.offset(), w.groups.offsets.len()), (6, 1));
 }
 
 #[test]
