@@ -18,14 +18,30 @@ use corelog_record::control::EndTxnMarker;
 use corelog_record::{BatchView, Records};
 use corelog_ring::fs;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fmt, io};
 
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 const BUFFERED_BYTES_MAX: usize = 4 << 20;
-const NO_REPLICA: &str = "This node has no replica of that partition";
-const OUT_OF_SYNC: &str = "This node's replica of that partition is not in sync";
-const UNKNOWN_PARTITION: &str = "This node's replica of that partition may not be in sync";
+
+/// Why this node cannot tell which records were deleted since the stray log was set aside.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Doubt {
+    NoReplica,
+    OutOfSync,
+    /// The cluster that is restored to does not show the partition.
+    UnknownPartition,
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Self::NoReplica => "This node has no replica of that partition",
+            Self::OutOfSync => "This node's replica of that partition is not in sync",
+            Self::UnknownPartition => "This node's replica of that partition may not be in sync",
+        })
+    }
+}
 
 #[derive(Debug, Args)]
 pub struct Target {
@@ -55,18 +71,19 @@ pub fn run(stray: &StrayLog, config: &Config, target: &Target, streams: &mut Str
     };
     let replica = live.as_ref().filter(is_same_topic);
     let is_to_own_topic = topic == &*stray.partition.topic;
-    let (mut doubt, mut log_start) = (replica.is_none().then_some(NO_REPLICA), Offset::ZERO);
+    let (mut doubt, mut log_start) = (replica.is_none().then_some(Doubt::NoReplica), Offset::ZERO);
     if let Some(replica) = replica.filter(|_| !target.include_deleted) {
         let meta = replica.with_file_name(META_PROPERTIES);
         let node = MetaProperties::parse(&fs::read(&meta).map_err(about(&meta))?).map_err(failed)?.node_id;
         match partition_state(&mut cluster, stray, node) {
-            Ok(Some((is_in_sync, start))) => (doubt, log_start) = ((!is_in_sync).then_some(OUT_OF_SYNC), start),
+            Ok(Some((is_in_sync, start))) => (doubt, log_start) = ((!is_in_sync).then_some(Doubt::OutOfSync), start),
             Err(error) if is_to_own_topic => return Err(error.into()),
             // The target may be another cluster.
-            Ok(None) | Err(_) => doubt = Some(UNKNOWN_PARTITION),
+            Ok(None) | Err(_) => doubt = Some(Doubt::UnknownPartition),
         }
     }
-    if let Some(doubt) = doubt.filter(|it| *it != UNKNOWN_PARTITION && is_to_own_topic && !target.include_deleted) {
+    if let Some(doubt) = doubt.filter(|it| *it != Doubt::UnknownPartition && is_to_own_topic && !target.include_deleted)
+    {
         return Err(failed(format!(
             "{doubt}, so it cannot tell which records were deleted or overwritten since. Restore to another topic, or add \
              --include-deleted"
