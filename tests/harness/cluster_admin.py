@@ -156,6 +156,14 @@ class ClusterAdmin:
         response = self.ask(0, 9, leader, timeout_ms / 1000 + 30, Acks=acks, TimeoutMs=timeout_ms, TopicData=data)
         return response["Responses"][0]["PartitionResponses"][0]["ErrorCode"]
 
+    def sends_clients_away(self, node, topic):
+        """Whether `node` closes the connection of a producer."""
+        try:
+            self.produce(topic, [b"stale"], timeout_ms=100, via=node)
+        except ConnectionError:
+            return True
+        return False
+
     def reassign(self, topic, replicas, partition=0, wait=True, via=None):
         """`replicas=None` cancels."""
         response = self.ask(45, 0, via, Topics=[{"Name": topic, "Partitions": [{"PartitionIndex": partition, "Replicas": replicas}]}])

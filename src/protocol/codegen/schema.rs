@@ -6,7 +6,7 @@ use super::versions::Versions;
 const FIRST_EXTENSION_TAG: u32 = 10_000;
 
 /// One message: a request, a response, a header or a record.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub struct Message {
     pub kind: String,
     pub name: String,
@@ -24,7 +24,7 @@ pub struct Message {
 }
 
 /// A field, or the declaration of a shared struct (then only name, versions and fields count).
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub struct Field {
     pub name: String,
     pub ty: String,
@@ -48,17 +48,18 @@ impl Message {
         self
     }
 
-    /// Leaves what the public struct has: a new field would break other programs' struct literals. Returns the whole
-    /// message, if that is more.
-    pub fn split_off_extended(&mut self) -> Option<Self> {
+    /// Leaves what the public struct has: a new field would break other programs' struct literals. Returns whether
+    /// the message had more.
+    pub fn remove_extensions(&mut self) -> bool {
         let whole = std::mem::replace(self, self.clone().without_own_tags());
-        let had_extended = remove_extended(&mut self.fields) | remove_extended(&mut self.shared);
+        remove_extended(&mut self.fields);
+        remove_extended(&mut self.shared);
         if let Some(last) = self.last_stable_version {
             self.versions.high = last;
             retain_until(&mut self.fields, last);
             retain_until(&mut self.shared, last);
         }
-        (had_extended || self.versions != whole.versions || self.fields.len() < whole.fields.len()).then_some(whole)
+        *self != whole
     }
 }
 
@@ -67,14 +68,9 @@ fn remove_own_tags(fields: &mut Vec<Field>) {
     fields.iter_mut().for_each(|field| remove_own_tags(&mut field.fields));
 }
 
-/// Returns whether there was an `extended` field, at any depth.
-fn remove_extended(fields: &mut Vec<Field>) -> bool {
-    let mut found = false;
-    fields.retain_mut(|field| {
-        found |= field.is_extended | remove_extended(&mut field.fields);
-        !field.is_extended
-    });
-    found
+fn remove_extended(fields: &mut Vec<Field>) {
+    fields.retain(|field| !field.is_extended);
+    fields.iter_mut().for_each(|field| remove_extended(&mut field.fields));
 }
 
 fn retain_until(fields: &mut Vec<Field>, last_version: i16) {

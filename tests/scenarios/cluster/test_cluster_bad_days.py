@@ -181,7 +181,8 @@ def test_a_combined_node_gives_up_its_leaderships_while_its_metadata_disk_is_ful
     padding = {"Name": "padding", "NumPartitions": 1, "ReplicationFactor": 1, "Configs": [{"Name": "follower.replication.throttled.replicas", "Value": ",".join(f"{n}:9" for n in range(4000))}]}
     assert cluster.ask(19, 7, Topics=[padding], timeoutMs=30000)["Topics"][0]["ErrorCode"] == 0
     cluster.wait_for_leader("led", other_than=3, via=cluster[1])
-    wait_for(lambda: cluster.produce("led", [b"lost"], acks=1, via=full) == NOT_LEADER, "the deposed leader refuses", 30)
-    assert cluster.unfenced() == {1, 2}
+    wait_for(lambda: cluster.sends_clients_away(full, "led"), "the deposed leader refuses connections", 30)
+    cluster.wait_for_isr("led", [1, 2], via=cluster[1])
+    wait_for(lambda: cluster.unfenced(via=cluster[1]) == {1, 2}, "it is fenced", 30)
     filler.unlink()
     cluster.wait_for_isr("led")

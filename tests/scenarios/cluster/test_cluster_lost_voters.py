@@ -280,4 +280,6 @@ def test_a_broker_whose_metadata_disk_stalls_goes_on_and_voters_give_way_and_ret
         with stalled(disks[victim.id]):
             cluster.wait_for_leader(topic, healthy.id, via=healthy)
             assert cluster.produce(topic, [b"meanwhile"], via=healthy) == 0
+            # Otherwise its clients would keep asking it, and get its old metadata.
+            wait_for(lambda: cluster.sends_clients_away(victim, topic), "the victim refuses connections", 60)
         cluster.start().wait_for_isr(topic)

@@ -139,6 +139,55 @@ def test_replicas_on_a_full_disk_give_way_and_return(disk, make_cluster, control
 
 
 @pytest.mark.loop_mount
+def test_a_leader_on_a_full_disk_gives_way_only_when_its_follower_has_all_acknowledged_records(disk, make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], broker_session_timeout_ms=60_000, **NEVER_LAGS)
+    start_with_disk(cluster, disk)
+    for topic, replicas in {"behind": [1, 2], "level": [1, 3], "single": [1]}.items():
+        cluster.create_topic(topic, [replicas])
+    cluster[2].freeze()
+    # More than the fetches that wait at the leader can take.
+    values = [b"%d " % n + bytes(900_000) for n in range(12)]
+    assert not any(cluster.produce("behind", [value], acks=1, via=cluster[1]) for value in values)
+    disk.fill()
+    wait_for(lambda: cluster.produce("single", [bytes(900_000)], via=cluster[1]) == KAFKA_STORAGE_ERROR, "the disk is full", 30)
+    cluster.wait_for_leader("level", 3, via=cluster[3])
+    assert cluster.partitions("behind", via=cluster[3])[0].leader == 1
+    cluster[2].thaw()
+    cluster.wait_for_leader("behind", 2)
+    assert read(cluster, "behind") == values
+
+
+@pytest.mark.loop_mount
+def test_the_last_replica_serves_reads_when_all_disks_fill_together(make_disk, make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], broker_session_timeout_ms=60_000, **NEVER_LAGS)
+    disks = {node: make_disk(32) for node in (1, 2)}
+    for node, disk in disks.items():
+        cluster[node].log_dirs = [disk.path / "data"]
+        cluster[node].configure(metadata_log_dir=cluster[node].directory / "metadata")
+    cluster.start()
+    for topic, replicas in {"shared": [1, 2], "own1": [1], "own2": [2]}.items():
+        cluster.create_topic(topic, [replicas])
+        write(cluster, topic, b"before")
+    # Neither broker can learn that the other gives way.
+    controller = cluster.controllers[0]
+    controller.freeze()
+    for node, disk in disks.items():
+        with open(disk.path / "filler", "wb", buffering=0) as file:
+            while not health(cluster[node])["full_log_dirs"]:
+                with contextlib.suppress(OSError):
+                    while True:
+                        file.write(bytes(1 << 16))
+                cluster.produce(f"own{node}", [bytes(900_000)], via=cluster[node])
+    controller.thaw()
+    cluster.wait_for_state("shared", lambda state: len(state.offline) == 1, "one broker gives way")
+    assert read(cluster, "shared") == [b"before"]
+    for disk in disks.values():
+        (disk.path / "filler").unlink()
+    cluster.wait_for_state("shared", lambda state: (state.isr, state.offline) == ({1, 2}, set()), "both are back")
+    assert not [line for node in cluster.nodes for line in node.read_log().splitlines() if " WARN " in line and "unclean" in line]
+
+
+@pytest.mark.loop_mount
 def test_replicas_on_a_disk_that_does_not_flush_give_way_and_return(slow_disk, make_cluster):
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_log_dir_stall_timeout_ms=2000, **NEVER_LAGS)
     start_with_disk(cluster, slow_disk).create_topic("flushed", [[1, 2]], flush_messages=1)

@@ -38,6 +38,8 @@ pub trait QuorumHost {
     fn committed(&self, image: &MetadataImage);
     /// The disk holds up the observer, or no longer does.
     fn set_stalled(&self, _is_stalled: bool) {}
+    /// The disk holds up this voter, or no longer does. It loses its leader then, who may well be active.
+    fn set_voter_stalled(&self, _is_stalled: bool) {}
     /// True once after the node at the leader's address has denied being the leader. The observer's own connection may be
     /// from before the address changed hands.
     fn take_leader_refusal(&self) -> bool {

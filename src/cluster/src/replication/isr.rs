@@ -87,6 +87,10 @@ pub struct Isr {
     committed: Vec<BrokerId>,
     proposed: Option<IsrChange>,
     followers: Vec<FollowerProgress>,
+    /// The end of the last batch with acks=1.
+    leader_acks_end: Offset,
+    /// Until then such batches are refused.
+    handover_until: Instant,
 }
 
 impl Isr {
@@ -100,6 +104,8 @@ impl Isr {
             committed: registration.isr.clone(),
             proposed: None,
             followers: Vec::new(),
+            leader_acks_end: UNKNOWN_OFFSET,
+            handover_until: Instant(0),
         };
         isr.apply(registration, now);
         isr
@@ -270,6 +276,29 @@ impl Isr {
         let awaited =
             self.followers.iter().filter(|it| it.joining || self.committed.contains(&it.id) || is_proposed(it.id));
         awaited.fold(log_end, |offset, follower| offset.min(follower.log_end))
+    }
+
+    /// A batch that ends at `end` is acknowledged without waiting for followers.
+    #[inline]
+    pub fn note_leader_ack(&mut self, end: Offset) {
+        self.leader_acks_end = end;
+    }
+
+    /// True if any follower can be elected without losing an acknowledged record. That stays so `until` then, as long as
+    /// the leader heeds [`Self::is_handing_over`]. Batches from `written` on are not acknowledged yet.
+    pub fn begin_handover(&mut self, written: Offset, until: Instant) -> bool {
+        let acknowledged = self.leader_acks_end.min(written);
+        let is_safe = self.replicated_offset(acknowledged) >= acknowledged;
+        if is_safe {
+            self.handover_until = until;
+        }
+        is_safe
+    }
+
+    /// Whether to refuse a batch with acks=1. A leader that is left alone in the ISR stays.
+    #[inline]
+    pub fn is_handing_over(&self, now: Instant) -> bool {
+        now < self.handover_until && self.committed.len() > 1
     }
 
     /// The in-sync follower among `candidates` that holds `offset` and is furthest ahead (KIP-392).

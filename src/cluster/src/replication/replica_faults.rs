@@ -58,6 +58,11 @@ impl ReplicaFault {
         }
     }
 
+    /// True where the replica has to be offline even if it is the last.
+    pub const fn prevents_serving(self) -> bool {
+        self.forbids_clean_shutdown() || matches!(self, Self::Tiered)
+    }
+
     /// True where a shutdown must not count as clean: the next process would not know what the log lacks.
     pub const fn forbids_clean_shutdown(self) -> bool {
         matches!(self, Self::NoResources | Self::Unopened | Self::Closed | Self::NeedsRebuild | Self::Incomplete)
@@ -135,21 +140,15 @@ impl<'a> ReplicaStanding<'a> {
         complete.any(|id| *id != self.node && self.partition.directory_of(*id) != Uuid::LOST)
     }
 
+    /// True where the partition keeps a leader without this replica.
+    pub fn can_give_way(&self) -> bool {
+        self.leader() == Leader::Other || (self.leader() == Leader::This && self.has_successor)
+    }
+
     /// Whether to report the replica as `LOST`. A last replica stays online while its log is open.
     pub fn must_be_offline(&self, fault: Option<ReplicaFault>, is_dir_writable: bool) -> bool {
-        let gives_way = self.leader() == Leader::Other || (self.leader() == Leader::This && self.has_successor);
-        match fault {
-            Some(
-                ReplicaFault::NoResources
-                | ReplicaFault::Unopened
-                | ReplicaFault::Closed
-                | ReplicaFault::NeedsRebuild
-                | ReplicaFault::Incomplete
-                | ReplicaFault::Tiered,
-            ) => true,
-            Some(ReplicaFault::Damaged) => gives_way,
-            Some(ReplicaFault::Rebuilding | ReplicaFault::AwaitingReplica) | None => !is_dir_writable && gives_way,
-        }
+        let is_impaired = !is_dir_writable || fault == Some(ReplicaFault::Damaged);
+        fault.is_some_and(ReplicaFault::prevents_serving) || (is_impaired && self.can_give_way())
     }
 
     /// True where an offline replica has to be reported again, because a fetch in flight took it back into the ISR.

@@ -45,6 +45,21 @@ fn a_follower_joins_only_if_eligible_and_at_the_high_watermark_and_the_epoch_sta
     }
 }
 
+#[test]
+fn a_leader_hands_over_only_when_each_in_sync_follower_has_what_it_acknowledged() {
+    let mut isr = leader(&[1, 2, 3], 0);
+    isr.note_leader_ack(Offset(10));
+    for (id, offset) in [(2, 4), (3, 8)] {
+        isr.record_fetch(fetch(id, offset), Offset(10), Offset(0), second(1));
+    }
+    assert!(!isr.begin_handover(Offset(8), second(5)) && !isr.is_handing_over(second(2)));
+    isr.commit(vec![BrokerId(1), BrokerId(3)], PartitionEpoch(1));
+    assert!(!isr.begin_handover(Offset(10), second(5)));
+    assert!(isr.begin_handover(Offset(8), second(5)), "the last batch is not written, and so not acknowledged");
+    assert_eq!([4, 5].map(|at| isr.is_handing_over(second(at))), [true, false]);
+    assert!(leader(&[1, 2], 10).begin_handover(Offset(20), second(5)), "it has taken no batch with acks=1");
+}
+
 /// Broker 3 has left the ISR by reporting its replica as offline.
 fn with_offline_follower(isr: &[i32], elr: &[i32]) -> Isr {
     let mut offline = registration(isr, 1);

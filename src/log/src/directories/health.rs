@@ -140,7 +140,7 @@ impl DirHealth {
     /// For one periodic caller. False while a write or flush waits that began before the last call that returned true.
     ///
     /// A disk that producers outrun lets writes wait for any time, and is slow, not stalled: a change of leader would not help,
-    /// and lose records with acks=1. So other writes' progress counts too, unless only the page cache takes them.
+    /// and lose records with acks=1. So other writes' progress counts too, unless the disk does not answer a probe.
     pub fn check_progress(&self) -> bool {
         let is_slow = self.0.has_written.swap(false, Ordering::Relaxed) && !self.0.unresponsive.load(Ordering::Relaxed);
         let (writes, flushes) = (self.waits(Wait::Write).has_drained(), self.waits(Wait::Flush).has_drained());

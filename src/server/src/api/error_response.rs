@@ -2,7 +2,9 @@
 
 use super::transactions::write_txn_markers;
 use corelog_base::{ErrorCode, Uuid};
-use corelog_protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use corelog_protocol::messages::extended::{
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+};
 use corelog_protocol::messages::*;
 use corelog_protocol::{Request, Str};
 use std::collections::BTreeSet;

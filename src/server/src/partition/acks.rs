@@ -96,6 +96,11 @@ impl Acks {
         self.fail(ErrorCode::KafkaStorageError, |w| w.required > written);
     }
 
+    /// Tells `error` to those who do not wait for followers.
+    pub fn fail_leader_acks(&mut self, error: ErrorCode) {
+        self.written.drain(..).for_each(|waiting| waiting.answer(Err(error)));
+    }
+
     /// Answers REQUEST_TIMED_OUT where the deadline has passed; the data stays and may commit.
     pub fn expire(&mut self, now: Instant) {
         self.fail(ErrorCode::RequestTimedOut, |w| w.deadline <= now);

@@ -4,7 +4,7 @@ use super::Partition;
 use super::acks::AckResult;
 use super::ask::{AppendAsk, AppendOutcome, RequiredAcks};
 use super::error::append_outcome;
-use super::state::State;
+use super::state::{Role, State};
 use bytes::Bytes;
 use corelog_base::local::Receiver;
 use corelog_base::{ErrorCode, Instant, Now, Offset};
@@ -105,11 +105,17 @@ impl Partition {
     /// Appends what was checked; nothing may stand against it ([`may_append_ask`](Self::may_append_ask)).
     pub(super) fn append_checked(&self, ask: &AppendAsk, checked: Checked, now: Now) -> Appending {
         let mut state = self.state.borrow_mut();
+        if ask.acks == RequiredAcks::Leader && state.isr().is_some_and(|isr| isr.is_handing_over(now.mono)) {
+            return Appending::failed(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower));
+        }
         let epoch = state.leader_epoch();
         match state.log.append_checked(checked.verified(ask.verification), epoch, now) {
             Ok(info) => {
                 let required = info.last_offset.plus(1);
                 let outcome = outcome(&info);
+                if let (RequiredAcks::Leader, Role::Leader(isr)) = (ask.acks, &mut state.role) {
+                    isr.note_leader_ack(required);
+                }
                 // acks=0 waits, too: the next request of the connection finds the records, and a failed write closes it.
                 let deadline = if ask.acks == RequiredAcks::None { Instant(u64::MAX) } else { ask.deadline };
                 let waiting = wait(&mut state, required, deadline, ask.acks);

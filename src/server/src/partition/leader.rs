@@ -109,6 +109,17 @@ impl Partition {
             && self.update_isr(|isr| isr.remove_lagging(end, lag_max, now)) == Some(true)
     }
 
+    /// False while an in-sync follower lacks a record that was acknowledged with acks=1. Otherwise no more are, `until` then.
+    pub fn begin_handover(&self, until: Instant) -> bool {
+        let state = &mut *self.state.borrow_mut();
+        let Role::Leader(isr) = &mut state.role else { return true };
+        let is_ready = isr.begin_handover(state.log.written_offset(), until);
+        if is_ready {
+            state.acks.fail_leader_acks(ErrorCode::NotLeaderOrFollower);
+        }
+        is_ready
+    }
+
     /// True where every replica that could be elected in this leader's place has fetched from it `within` this time.
     pub fn is_followed(&self, within: Duration, now: Instant) -> bool {
         let state = self.state.borrow();

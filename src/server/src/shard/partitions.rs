@@ -16,7 +16,7 @@ pub fn prefetch_partitions(shard: &Shard, ids: impl Iterator<Item = (TopicIdPart
     prefetch_all(ids.filter_map(|(id, access)| Some((partitions.get(&id)?, access))));
 }
 
-/// Whether the log already has this batch. A passing condition must not refuse such a retry: the producer's next batches
+/// Whether the log already has this batch. A temporary error must not refuse such a retry: the producer's next batches
 /// could push it out of the five that the log remembers, and the producer would then write it again under a new epoch.
 fn is_retry(partition: &Partition, header: Option<BatchHeader>) -> bool {
     header.is_some_and(|header| partition.with_log(|log| log.producers().is_repeat(&header)))

@@ -81,6 +81,8 @@ pub struct SharedServices {
     pub refuses_connections: AtomicBool,
     /// When the last heartbeat was sent that found this broker unfenced.
     pub session_renewed: corelog_ring::clock::SharedInstant,
+    /// When a write was last refused because its partition may have a new leader.
+    pub last_isolated: corelog_ring::clock::SharedInstant,
     /// A request of any core got NOT_CONTROLLER until its timeout, and the observer has not reconnected since.
     pub has_controller_refused: AtomicBool,
     /// The metadata log's own dir where it is none of the log dirs: held for its lock.

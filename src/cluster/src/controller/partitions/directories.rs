@@ -3,11 +3,12 @@
 use super::change::Election;
 use crate::controller::draft::Draft;
 use crate::controller::{Decision, LocalNode, check_broker_epoch, find_partition};
+use crate::replication::ReplicaStanding;
 use corelog_base::{ErrorCode, TopicIdPartition, Uuid};
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
 use corelog_metadata::{BrokerRegistration, MetadataImage};
-use corelog_protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
-use corelog_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
+use corelog_protocol::messages::extended::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
+use corelog_protocol::messages::extended::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
 /// A replica that is reported in an offline directory leaves the ISR.
 pub fn assign_replicas_to_dirs(
@@ -29,7 +30,8 @@ pub fn assign_replicas_to_dirs(
         for topic in &directory.topics {
             let results = topic.partitions.iter().map(|partition| {
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition: partition.partition_index };
-                let error = assign(&mut draft, broker, id, directory.id).err().unwrap_or(ErrorCode::None);
+                let result = assign(&mut draft, broker, id, directory.id, partition.can_serve);
+                let error = result.err().unwrap_or(ErrorCode::None);
                 PartitionData { partition_index: id.partition, error_code: error.code() }
             });
             topics.push(TopicData { topic_id: topic.topic_id, partitions: results.collect() });
@@ -39,10 +41,20 @@ pub fn assign_replicas_to_dirs(
     draft.finish(Ok(response))
 }
 
-fn assign(draft: &mut Draft, broker: &BrokerRegistration, id: TopicIdPartition, dir: Uuid) -> Result<(), ErrorCode> {
+fn assign(
+    draft: &mut Draft,
+    broker: &BrokerRegistration,
+    id: TopicIdPartition,
+    dir: Uuid,
+    can_serve: bool,
+) -> Result<(), ErrorCode> {
     let partition = find_partition(draft.image(), id)?;
     if !partition.replicas.contains(&broker.id) {
         return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    // Brokers decide by their own metadata, so all replicas can offer to give way at once.
+    if can_serve && !ReplicaStanding::of(draft.image(), partition, broker.id).can_give_way() {
+        return Err(ErrorCode::EligibleLeadersNotAvailable);
     }
     let was_offline = !broker.is_online(partition.directory_of(broker.id));
     draft.change_partition(id, |change| {

@@ -39,8 +39,13 @@ impl Cluster {
     }
 
     pub fn assign(&mut self, broker_id: i32, id: Uuid) {
-        use corelog_protocol::messages::assign_replicas_to_dirs_request::*;
-        let topics = vec![TopicData { topic_id: self.topic_id(), partitions: vec![Default::default()] }];
+        self.report_directory(broker_id, id, false);
+    }
+
+    fn report_directory(&mut self, broker_id: i32, id: Uuid, can_serve: bool) {
+        use corelog_protocol::messages::extended::assign_replicas_to_dirs_request::*;
+        let partitions = vec![PartitionData { partition_index: 0, can_serve }];
+        let topics = vec![TopicData { topic_id: self.topic_id(), partitions }];
         let directories = vec![DirectoryData { id, topics }];
         let request = AssignReplicasToDirsRequest { broker_id, broker_epoch: self.epoch(broker_id), directories };
         self.change(|image, node| assign_replicas_to_dirs(image, &request, node)).unwrap();
@@ -218,6 +223,17 @@ fn a_replica_is_not_removed_while_those_that_remain_lag() {
     assert_eq!(cluster.state(), "1 [1, 3] []");
     cluster.propose(&[1, 2, 3], |_| {});
     assert_eq!(cluster.state(), "1 [1, 2] []");
+}
+
+#[test]
+fn of_replicas_that_all_offer_to_go_offline_the_last_keeps_leading() {
+    for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
+        let mut cluster = Cluster::new(3, 30);
+        order.into_iter().for_each(|id| cluster.report_directory(id, Uuid::LOST, true));
+        assert!(cluster.state().starts_with(&format!("{0} [{0}]", order[2])), "{order:?}: {}", cluster.state());
+        cluster.report_directory(order[2], Uuid::LOST, false);
+        assert!(cluster.state().starts_with("-1 "), "{order:?}: {}", cluster.state());
+    }
 }
 
 #[test]

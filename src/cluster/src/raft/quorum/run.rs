@@ -33,6 +33,7 @@ struct Reported {
     standing_since: Option<Instant>,
     recovery_warned_at: Option<Instant>,
     is_disk_stalled: bool,
+    is_held_up: bool,
 }
 
 impl Quorum {
@@ -189,7 +190,11 @@ impl Quorum {
         let otherwise = if state.replica.is_superseded() { SUPERSEDED } else { "no leader is elected yet" };
         let why_none = || state.last_error.clone().unwrap_or_else(|| otherwise.into());
         let leader = state.replica.live_leader().as_ref().map(convert::node).ok_or_else(why_none);
+        let is_held_up = state.replica.is_disk_stalled();
         drop(guard);
+        if std::mem::replace(&mut reported.is_held_up, is_held_up) != is_held_up {
+            host.set_voter_stalled(is_held_up);
+        }
         let is_new_leader = reported.leader.as_ref() != Some(&leader);
         if is_new_leader {
             host.leader_changed(leader.as_ref().map_err(String::as_str));

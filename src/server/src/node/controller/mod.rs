@@ -27,6 +27,8 @@ pub enum QuorumEvent {
     Leader(Result<Node, String>),
     /// Committed metadata.
     Committed(Arc<MetadataImage>),
+    /// Whether its disk keeps the controller from following the leader.
+    Stalled(bool),
     /// The last event.
     Stopped(Result<(), String>),
 }
@@ -124,6 +126,10 @@ impl QuorumHost for Controller {
         let image = Arc::new(image.clone());
         take_controller_image(&self.shard, image.clone());
         self.tell_broker(QuorumEvent::Committed(image));
+    }
+
+    fn set_voter_stalled(&self, is_stalled: bool) {
+        self.tell_broker(QuorumEvent::Stalled(is_stalled));
     }
 
     async fn until_closing(&self) {

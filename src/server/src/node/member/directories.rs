@@ -3,55 +3,78 @@
 //!
 //! The metadata is compared with the disk whenever either changes. A report that was overtaken therefore corrects itself.
 
-use super::Member;
+use super::{Member, handover};
 use crate::shard::ControllerChannel;
 use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
 use corelog_cluster::peer::Backoff;
-use corelog_cluster::replication::ReplicaStanding;
+use corelog_cluster::replication::{ReplicaFault, ReplicaStanding};
 use corelog_metadata::MetadataImage;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
-use corelog_protocol::messages::AssignReplicasToDirsRequest;
-use corelog_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use corelog_protocol::messages::extended::AssignReplicasToDirsRequest;
+use corelog_protocol::messages::extended::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use corelog_ring::runtime;
+use futures_lite::future::or;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// `AssignReplicasToDirsRequest.MAX_ASSIGNMENTS_PER_REQUEST`.
 const ASSIGNMENTS_MAX: usize = 2250;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often a leader that has to give way looks whether its followers have caught up.
+const HANDOVER_INTERVAL: Duration = Duration::from_millis(500);
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
-/// A directory id and a replica in it.
-type Assignment = (Uuid, TopicIdPartition);
+/// Ordered as a request groups them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Assignment {
+    directory: Uuid,
+    replica: TopicIdPartition,
+    /// The replica only offers to go offline. The controller declines if no other can lead.
+    can_serve: bool,
+    /// It leads, and only its disk is at fault.
+    needs_handover: bool,
+}
 
 /// Runs until it is cancelled.
 pub async fn run(member: Rc<Member>) {
     loop {
         let changed = member.shard.membership.directories_changed.listen();
         report(&member).await;
-        changed.await;
+        if member.shard.membership.unchecked_directories.borrow().is_empty() {
+            changed.await;
+        } else {
+            or(changed, runtime::sleep(HANDOVER_INTERVAL)).await;
+        }
     }
 }
 
-/// Returns when the controller has accepted every difference.
+/// Returns when the controller has accepted every difference. Leaders that cannot give way yet stay unchecked.
 pub async fn report(member: &Member) {
     let shard = &member.shard;
     let unchecked = &shard.membership.unchecked_directories;
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+    let mut waiting = Vec::new();
     loop {
         let image = shard.image();
         let replicas = std::iter::from_fn(|| unchecked.borrow_mut().pop_first());
-        let assignments = next_batch(replicas.filter_map(|id| Some((unreported_directory(member, &image, id)?, id))));
+        let mut assignments = next_batch(replicas.filter_map(|id| unreported_assignment(member, &image, id)));
         if assignments.is_empty() {
-            return;
+            return unchecked.borrow_mut().extend(waiting);
+        }
+        let leaders = assignments.iter().filter(|it| it.needs_handover);
+        let ready = handover::begin(shard, leaders.map(|it| it.replica)).await;
+        let unready = assignments.extract_if(.., |it| it.needs_handover && !ready.contains(&it.replica));
+        waiting.extend(unready.map(|it| it.replica));
+        if assignments.is_empty() {
+            continue;
         }
         let request = AssignReplicasToDirsRequest {
             broker_id: shard.shared.identity.node_id.0,
             broker_epoch: shard.cluster.broker_epoch(),
             directories: grouped(&assignments),
         };
-        // A partition's own error means that it is no longer assigned to this broker.
+        // A partition's own error means that newer metadata is on its way, which has it checked again.
         let why = match shard
             .cluster
             .send_to_controller(shard, ControllerChannel::DirectoryAssignments, &request, REQUEST_TIMEOUT)
@@ -66,13 +89,13 @@ pub async fn report(member: &Member) {
             "cannot report the log directories of {} replicas to the controller",
             assignments.len()
         );
-        unchecked.borrow_mut().extend(assignments.into_iter().map(|(_, id)| id));
+        unchecked.borrow_mut().extend(assignments.into_iter().map(|it| it.replica));
         runtime::sleep(backoff.next(shard.random_u64())).await;
     }
 }
 
-/// The directory to report for a replica, if the controller has to hear it.
-fn unreported_directory(member: &Member, image: &MetadataImage, id: TopicIdPartition) -> Option<Uuid> {
+/// What the controller has to hear about a replica.
+fn unreported_assignment(member: &Member, image: &MetadataImage, id: TopicIdPartition) -> Option<Assignment> {
     let shared = &member.shard.shared;
     let (node, dirs) = (shared.identity.node_id, &shared.log_dirs);
     let topic = image.topic_by_id(&id.topic_id).filter(|_| image.metadata_version() >= METADATA_VERSION_DIRECTORIES)?;
@@ -81,12 +104,16 @@ fn unreported_directory(member: &Member, image: &MetadataImage, id: TopicIdParti
     let actual = dirs.directory_id(&TopicPartition::new(topic.name.clone(), id.partition));
     let fault = shared.replica_faults.get(&id);
     if standing.must_be_offline(fault, actual.is_none_or(|dir| !member.unwritable_dirs.borrow().contains(&dir))) {
-        return (recorded != Uuid::LOST || standing.must_leave_isr(fault)).then_some(Uuid::LOST);
+        let can_serve = !fault.is_some_and(ReplicaFault::prevents_serving);
+        let needs_handover = can_serve && partition.leader == node && fault != Some(ReplicaFault::Damaged);
+        let assignment = Assignment { directory: Uuid::LOST, replica: id, can_serve, needs_handover };
+        return (recorded != Uuid::LOST || standing.must_leave_isr(fault)).then_some(assignment);
     }
     // The controller takes an unassigned replica for online.
     let lost = (recorded.is_reserved() && dirs.is_missing(&id)).then_some(Uuid::LOST);
     let can_lead = |dir| image.broker(node).is_some_and(|broker| broker.is_active() && broker.is_online(dir));
-    actual.or(lost).filter(|actual| *actual != recorded || (standing.awaits_election() && can_lead(*actual)))
+    let directory = actual.or(lost).filter(|it| *it != recorded || (standing.awaits_election() && can_lead(*it)))?;
+    Some(Assignment { directory, replica: id, can_serve: false, needs_handover: false })
 }
 
 fn next_batch(assignments: impl Iterator<Item = Assignment>) -> Vec<Assignment> {
@@ -97,14 +124,17 @@ fn next_batch(assignments: impl Iterator<Item = Assignment>) -> Vec<Assignment> 
 
 fn grouped(sorted: &[Assignment]) -> Vec<DirectoryData> {
     let topic = |group: &[Assignment]| TopicData {
-        topic_id: group[0].1.topic_id,
-        partitions: group.iter().map(|(_, id)| PartitionData { partition_index: id.partition }).collect(),
+        topic_id: group[0].replica.topic_id,
+        partitions: group
+            .iter()
+            .map(|it| PartitionData { partition_index: it.replica.partition, can_serve: it.can_serve })
+            .collect(),
     };
     let directory = |group: &[Assignment]| DirectoryData {
-        id: group[0].0,
-        topics: group.chunk_by(|a, b| a.1.topic_id == b.1.topic_id).map(topic).collect(),
+        id: group[0].directory,
+        topics: group.chunk_by(|a, b| a.replica.topic_id == b.replica.topic_id).map(topic).collect(),
     };
-    sorted.chunk_by(|a, b| a.0 == b.0).map(directory).collect()
+    sorted.chunk_by(|a, b| a.directory == b.directory).map(directory).collect()
 }
 
 #[cfg(test)]
@@ -114,7 +144,12 @@ mod tests {
     #[test]
     fn a_request_is_bounded_and_names_each_directory_and_topic_once() {
         let id = |n: i32| Uuid([n as u8; 16]);
-        let mut all = (0..3000).map(|n| (id(n % 2), TopicIdPartition { topic_id: id(n % 3), partition: n }));
+        let mut all = (0..3000).map(|n| Assignment {
+            directory: id(n % 2),
+            replica: TopicIdPartition { topic_id: id(n % 3), partition: n },
+            can_serve: false,
+            needs_handover: false,
+        });
         let directories = grouped(&next_batch(&mut all));
         let sizes: Vec<_> =
             directories.iter().flat_map(|dir| &dir.topics).map(|topic| topic.partitions.len()).collect();

@@ -84,6 +84,7 @@ struct Watcher {
     /// The checks since the other cores were last called.
     checks_without_calls: u32,
     publisher: Stall,
+    voter: Stall,
     /// The applied metadata offset and the number of logs opened or deleted, at the last check.
     published: (Offset, u64),
 }
@@ -100,6 +101,7 @@ pub async fn run(member: Rc<Member>, ports: Vec<u16>) {
         cores: others.map(|core| (core, Stall::default(), Rc::new(Cell::new(true)))).collect(),
         checks_without_calls: 0,
         publisher: Stall::default(),
+        voter: Stall::default(),
         published: (Offset(-1), 0),
     };
     let _watchdog = start_watchdog(&watcher.member, interval, watcher.limit, ports);
@@ -146,11 +148,12 @@ impl Watcher {
     fn check_broker(&mut self) {
         let shard = &self.member.shard;
         let is_left_behind = self.member.is_metadata_stalled.get() && has_session_expired(shard, shard.now().mono);
-        let cause = match (self.blocked_core(), self.is_publisher_blocked() || is_left_behind) {
-            (Some(core), _) => Some(format!("core {} has not responded", core.0)),
-            (None, true) => Some("new metadata could not be applied".to_owned()),
-            (None, false) => None,
-        };
+        let cause =
+            match (self.blocked_core(), self.is_publisher_blocked() | self.is_voter_left_behind() | is_left_behind) {
+                (Some(core), _) => Some(format!("core {} has not responded", core.0)),
+                (None, true) => Some("new metadata could not be applied".to_owned()),
+                (None, false) => None,
+            };
         let member = &self.member;
         let cause = cause.filter(|_| member.blockage.has_peers.load(Relaxed));
         if member.blockage.wants_fence.swap(cause.is_some(), Relaxed) == cause.is_some() {
@@ -179,6 +182,19 @@ impl Watcher {
             blocked = blocked.or((stall.count(has_answered) >= self.limit).then_some(*core));
         }
         blocked
+    }
+
+    /// Whether the node's own voter has stalled while the quorum goes on. Without a quorum no leadership can move, so the
+    /// broker keeps serving.
+    fn is_voter_left_behind(&mut self) -> bool {
+        let Member { shard, config, blockage, is_voter_stalled, .. } = &*self.member;
+        let (shared, now) = (&shard.shared, shard.now().mono);
+        let has_lasted = self.voter.count(!is_voter_stalled.get()) >= self.limit;
+        let is_heard =
+            self.member.facts().last_heartbeat.is_some_and(|at| now.since(at) <= config.heartbeat_interval * 2);
+        // It cannot learn of a new active controller, but it notices that its followers have left.
+        let is_replaced = shared.last_isolated.get() > shared.session_renewed.get();
+        is_voter_stalled.get() && (blockage.wants_fence() || is_replaced || (has_lasted && is_heard))
     }
 
     fn is_publisher_blocked(&mut self) -> bool {

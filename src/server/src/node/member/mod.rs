@@ -6,6 +6,7 @@
 mod crash_watch;
 mod directories;
 mod disks;
+mod handover;
 mod heartbeat;
 mod lifecycle;
 mod load;
@@ -52,6 +53,8 @@ struct Member {
     committed: RefCell<Option<Arc<MetadataImage>>>,
     /// Tells the heartbeat thread which controller is active.
     controller_changes: Sender<Option<Node>>,
+    /// The active controller, or the last one.
+    last_controller: RefCell<Option<Node>>,
     /// Why no active controller is known.
     no_leader: RefCell<Option<String>>,
     /// The observer has to stop.
@@ -62,6 +65,8 @@ struct Member {
     unwritable_dirs: RefCell<BTreeSet<Uuid>>,
     /// This node's own disk or controller keeps it from following the metadata.
     is_metadata_stalled: Cell<bool>,
+    /// The disk of this combined node's controller has stalled.
+    is_voter_stalled: Cell<bool>,
     blockage: Arc<disks::Blockage>,
 }
 
@@ -94,11 +99,13 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         crash_watch: crash_watch::CrashWatch::default(),
         committed: RefCell::default(),
         controller_changes,
+        last_controller: RefCell::default(),
         no_leader: RefCell::default(),
         closing: Cell::new(false),
         changed: Event::default(),
         unwritable_dirs: RefCell::default(),
         is_metadata_stalled: Cell::new(false),
+        is_voter_stalled: Cell::new(false),
         blockage: Arc::default(),
     });
     let mut tasks = Tasks::default();

@@ -26,8 +26,10 @@ impl QuorumHost for Member {
         self.no_leader.replace(leader.err().map(str::to_owned));
         if was_known || leader.is_ok() {
             self.shard.cluster.set_active_controller(&self.shard, leader.ok().cloned());
-            // The thread ends before the observer.
-            let _ = self.controller_changes.send(leader.ok().cloned());
+            if let Ok(node) = leader {
+                self.last_controller.replace(Some(node.clone()));
+            }
+            self.direct_heartbeats();
         }
     }
 
@@ -76,6 +78,14 @@ pub async fn run(member: Rc<Member>) {
 }
 
 impl Member {
+    /// Tells the heartbeat thread where to send. With a stalled voter the broker keeps its session, so that it can stop
+    /// acknowledging records before it is fenced.
+    fn direct_heartbeats(&self) {
+        let is_of_use = self.facts().active_controller.is_some() || self.is_voter_stalled.get();
+        // The thread ends before the observer.
+        let _ = self.controller_changes.send(self.last_controller.borrow().clone().filter(|_| is_of_use));
+    }
+
     /// In a combined node: takes the metadata from this node's controller, and stops that when the broker closes.
     pub(super) async fn follow_own_controller(self: Rc<Self>, mut events: Receiver<QuorumEvent>) {
         let stop_controller = async {
@@ -90,6 +100,10 @@ impl Member {
                 match events.recv().await {
                     Some(QuorumEvent::Leader(leader)) => self.leader_changed(leader.as_ref().map_err(String::as_str)),
                     Some(QuorumEvent::Committed(image)) => self.committed(&image),
+                    Some(QuorumEvent::Stalled(is_stalled)) => {
+                        self.is_voter_stalled.set(is_stalled);
+                        self.direct_heartbeats();
+                    }
                     Some(QuorumEvent::Stopped(Err(why))) => return self.shard.end(Ending::Failed(why)),
                     Some(QuorumEvent::Stopped(Ok(()))) | None => return,
                 }

@@ -7,6 +7,7 @@ use crate::shard::Shard;
 use corelog_base::{ErrorCode, Instant, TopicIdPartition};
 use corelog_cluster::replication::FirstBatch;
 use corelog_record::BatchHeader;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Followers are heard at least so often within `broker.session.timeout.ms` while the session is in doubt.
 pub(super) const REFRESHES_PER_SESSION: u32 = 8;
@@ -78,7 +79,14 @@ fn is_isolated(shard: &Shard, partition: &Partition, now: Instant) -> bool {
     };
     let renewed = shard.shared.session_renewed.get();
     let silence = (member.session_timeout / 2).max(shard.live().replication.fetch_wait_max * 2);
+    // A broker that has asked to be fenced does not wait until its followers leave.
+    if shard.shared.refuses_connections.load(Relaxed) {
+        return true;
+    }
     let is_isolated = partition.is_abandoned(silence, now);
+    if is_isolated {
+        shard.shared.last_isolated.set(now);
+    }
     if is_isolated && shard.replication.isolation_logged.replace(Some(renewed)) != Some(renewed) {
         tracing::warn!(
             topic = %partition.name.topic, partition = %partition.name,
