@@ -60,6 +60,8 @@ pub struct TopicConfig {
     pub min_compaction_lag_ms: i64,
     /// `min.insync.replicas`.
     pub min_insync_replicas: i32,
+    /// `unclean.leader.election.enable`.
+    pub unclean_leader_election: bool,
     /// `preallocate`.
     pub preallocate: bool,
     /// `remote.log.copy.disable`.
@@ -364,6 +366,7 @@ impl Resolved<'_> {
             },
             min_compaction_lag_ms: self.long("min.compaction.lag.ms"),
             min_insync_replicas: self.int("min.insync.replicas"),
+            unclean_leader_election: self.flag("unclean.leader.election.enable"),
             preallocate: self.flag("preallocate"),
             remote_copy_disable: self.flag("remote.log.copy.disable"),
             remote_copy_lag_bytes: tiered::copy_lag(self, tiered::COPY_LAG_BYTES),

@@ -47,7 +47,7 @@ fn imported_and_qualified_calls_are_found() {
 }
 
 /// Each reason for deleting records, and the files below `src/log/src` whose checks establish it.
-const REASONS: [(&str, &[&str]); 10] = [
+const REASONS: [(&str, &[&str]); 11] = [
     ("Retention", &["removal/retention.rs"]),
     (
         "BelowLogStart",
@@ -66,6 +66,7 @@ const REASONS: [(&str, &[&str]); 10] = [
             "journal/replay.rs",
             "recovery/repair.rs",
             "recovery/segments.rs",
+            "removal/comparison.rs",
             "removal/disk.rs",
             "removal/stray.rs",
             "removal/stray_evidence.rs",
@@ -73,6 +74,7 @@ const REASONS: [(&str, &[&str]); 10] = [
     ),
     ("UnusedCopy", &["directories/log_copy.rs", "removal/stray.rs"]),
     ("Operator", &["removal/stray.rs"]),
+    ("UncleanElection", &["removal/stray_evidence.rs"]),
 ];
 
 #[test]

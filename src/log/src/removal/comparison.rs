@@ -1,6 +1,7 @@
 //! Compares a stray log with the partition's log, batch by batch. Blocking.
 
 use super::missing_keys::MissingKeys;
+use super::{Reason, disk};
 use crate::format::files::{FileKind, segment_bases};
 use crate::format::intact::{IntactBatch, IntactBatches};
 use crate::gaps::GapHistory;
@@ -70,6 +71,24 @@ impl LogCursor {
             .seek(batch.offsets.end.plus(-1))?
             .is_some_and(|it| (it.offsets.end, it.crc) == (batch.offsets.end, batch.crc)))
     }
+}
+
+/// Deletes the first segment in `stray` that `log` has whole before `safe_end`, where its committed and durable records end.
+/// False if there is none.
+pub fn delete_copied_segment(stray: &Path, log: &Path, safe_end: Offset) -> io::Result<bool> {
+    for base in segment_bases(stray)?.into_iter().take_while(|base| *base < safe_end) {
+        let file = File::open(&FileKind::Log.path(stray, base), OpenMode::Read)?;
+        let (mut batches, mut log) =
+            (IntactBatches::new(file.clone(), 0..file.len()?, base, None), LogCursor::open(log)?);
+        let mut is_copied = true;
+        while is_copied && let Some(batch) = batches.next_batch()? {
+            is_copied = batches.last_damage().is_none() && batch.offsets.end <= safe_end && log.contains(&batch)?;
+        }
+        if is_copied && batches.last_damage().is_none() {
+            return disk::delete_segment(stray, base, Reason::Copied).map(|()| true);
+        }
+    }
+    Ok(false)
 }
 
 /// The log that a stray log is compared with.

@@ -42,9 +42,12 @@ pub enum Reason {
     /// `corelog stray-logs --drop`, or `corelog replica --rebuild`.
     #[non_exhaustive]
     Operator,
+    /// A leader's log lacks them, the topic has `unclean.leader.election.enable=true`, and their disk is full.
+    #[non_exhaustive]
+    UncleanElection,
 }
 
-const LABELS: [&str; 10] = [
+const LABELS: [&str; 11] = [
     "retention",
     "log_start",
     "uploaded",
@@ -55,6 +58,7 @@ const LABELS: [&str; 10] = [
     "copied",
     "unused_copy",
     "operator",
+    "unclean_election",
 ];
 static REMOVED_BYTES: [AtomicU64; LABELS.len()] = [const { AtomicU64::new(0) }; LABELS.len()];
 
@@ -76,6 +80,7 @@ impl Reason {
             Self::Copied => 7,
             Self::UnusedCopy => 8,
             Self::Operator => 9,
+            Self::UncleanElection => 10,
         }
     }
 
@@ -105,6 +110,7 @@ impl fmt::Display for Reason {
             Self::Copied => f.write_str("a durable copy has all their intact batches"),
             Self::UnusedCopy => f.write_str("they are a copy that is no longer needed"),
             Self::Operator => f.write_str("an operator dropped them"),
+            Self::UncleanElection => f.write_str("their topic allows unclean elections, and the disk is full"),
         }
     }
 }

@@ -17,6 +17,8 @@ pub struct HealthyReplica {
 pub struct StrayEvidence {
     /// This broker has seen the deletion of its topic.
     pub deleted_topic: Option<Uuid>,
+    /// Its disk is full, and its topic puts availability before records, with `unclean.leader.election.enable`.
+    pub must_make_room: bool,
     pub replica: Option<HealthyReplica>,
     pub compared: Option<Compared>,
 }
@@ -27,6 +29,7 @@ impl StrayEvidence {
         let replica = match (cause, self.deleted_topic) {
             (Cause::Unknown, _) | (Cause::Journal, None) => return None,
             (_, Some(topic_id)) => return Some(Reason::ReplicaDeleted(topic_id)),
+            (Cause::Truncation, None) if self.must_make_room => return Some(Reason::UncleanElection),
             (_, None) => self.replica?,
         };
         match self.compared.filter(|compared| replica.safe_end >= compared.shared_end)?.needed_until {
@@ -45,6 +48,13 @@ mod tests {
             compared.map(|(shared, needed)| Compared { shared_end: Offset(shared), needed_until: needed.map(Offset) });
         let replica = Some(HealthyReplica { log_start: Offset(10), safe_end: Offset(50) });
         StrayEvidence { replica, compared, ..StrayEvidence::default() }
+    }
+
+    #[test]
+    fn only_what_an_election_cut_off_makes_room() {
+        let evidence = StrayEvidence { must_make_room: true, ..StrayEvidence::default() };
+        assert_eq!(evidence.reason(Cause::Truncation), Some(Reason::UncleanElection));
+        assert_eq!([Cause::Damage, Cause::Rebuild, Cause::Unknown].map(|cause| evidence.reason(cause)), [None; 3]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use corelog_base::local::Event;
 use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
 use corelog_log::directories::dirs::LogDirs;
 use corelog_log::removal::Cause;
-use corelog_log::removal::comparison::{Compared, ComparedLog, Comparison};
+use corelog_log::removal::comparison::{Compared, ComparedLog, Comparison, delete_copied_segment};
 use corelog_log::removal::stray::StrayLog;
 use corelog_log::removal::stray_evidence::{HealthyReplica, StrayEvidence};
 use corelog_metadata::{MetadataDelta, MetadataImage};
@@ -72,7 +72,7 @@ pub struct StraySummary {
     /// How many have records of a partition that its log lacks.
     pub with_missing_records: usize,
     pub dirs_over_limit: Vec<PathBuf>,
-    /// Some of them, those with such records first.
+    /// Some of them, those with such records first. One that is not compared yet may have some too.
     pub sample: Vec<(StrayLog, bool)>,
 }
 
@@ -83,8 +83,10 @@ impl StrayLogs {
 
     pub fn summary(&self, sample_max: usize) -> StraySummary {
         let state = self.state();
-        let is_needed =
-            |entry: &Entry| entry.compared.is_some() || matches!(entry.log.cause, Cause::Journal | Cause::Reassignment);
+        let is_needed = |entry: &Entry| {
+            entry.compared.is_some()
+                || matches!(entry.log.cause, Cause::Journal | Cause::Reassignment | Cause::Truncation)
+        };
         let (needed, others): (Vec<_>, Vec<_>) = state.entries.values().partition(|entry| is_needed(entry));
         StraySummary {
             count: state.entries.len(),
@@ -95,7 +97,7 @@ impl StrayLogs {
                 .iter()
                 .chain(&others)
                 .take(sample_max)
-                .map(|entry| (entry.log.clone(), is_needed(entry)))
+                .map(|entry| (entry.log.clone(), entry.log.cause != Cause::Unknown))
                 .collect(),
         }
     }
@@ -213,14 +215,44 @@ async fn refresh_and_delete(shard: &Rc<Shard>, dir: &Path, with_new: bool) -> io
     let refreshed = Disk::of(dir).run(move || shared.stray_logs.refresh(&path, with_new)).await;
     let is_candidate = |it: &&Entry| it.log.cause != Cause::Unknown && it.log.path.starts_with(dir);
     let entries = Vec::from_iter(shard.shared.stray_logs.state().entries.values().filter(is_candidate).cloned());
+    let is_short_of_room = is_full(shard, dir) || shard.shared.stray_logs.state().dirs_over_limit.contains(dir);
     for entry in entries {
-        let Some(reason) = evidence(shard, &entry).await.and_then(|it| it.reason(entry.log.cause)) else { continue };
+        let Some(reason) = evidence(shard, &entry).await.and_then(|it| it.reason(entry.log.cause)) else {
+            if is_short_of_room && entry.log.cause == Cause::Damage && entry.compared.is_none() {
+                delete_copied_segments(shard, &entry.log).await;
+            }
+            continue;
+        };
         if let Err(error) = Disk::of(&entry.log.files).run_deletion(move || entry.log.delete(reason)).await {
             tracing::warn!(%error, "cannot delete a stray log that is no longer needed");
         }
         list_again(shard);
     }
     refreshed
+}
+
+fn is_full(shard: &Shard, path: &Path) -> bool {
+    shard.shared.log_dirs.dirs().iter().any(|dir| path.starts_with(dir.path()) && dir.health().is_full())
+}
+
+/// Frees a stray log as its replica fetches the same records again. The disk may have no room for both, and then the replica
+/// would never be in sync.
+async fn delete_copied_segments(shard: &Rc<Shard>, stray: &StrayLog) -> Option<()> {
+    let id = TopicIdPartition { topic_id: stray.topic_id?, partition: stray.partition.partition };
+    let look = shard.call(shard.placement.owner_of(&id), move |owner| async move {
+        let partition = owner.partition(&id).filter(|_| owner.shared.replica_faults.get(&id).is_none())?;
+        flush(owner.clone(), partition.clone()).await;
+        let high_watermark = partition.high_watermark();
+        Some(partition.with_log(|log| (log.shared_dir(), log.durable_offset().min(high_watermark))))
+    });
+    let (log, safe_end) = look.await.ok()??;
+    while !shard.is_stopping() {
+        let (files, log) = (stray.files.clone(), log.clone());
+        let delete = Disk::of(&stray.files).run_in_background(move || delete_copied_segment(&files, &log, safe_end));
+        delete.await.ok().filter(|is_deleted| *is_deleted)?;
+        list_again(shard);
+    }
+    None
 }
 
 /// A replica that is in sync and has no fault.
@@ -266,7 +298,10 @@ async fn evidence(
     let topic_id = stray.topic_id.or_else(|| Some(shard.image().topic_by_name(&stray.partition.topic)?.id))?;
     let mut evidence =
         StrayEvidence { deleted_topic: is_topic_deleted.then_some(topic_id), ..StrayEvidence::default() };
-    if *is_topic_deleted || stray.cause == Cause::Journal {
+    let image = shard.image();
+    evidence.must_make_room = is_full(shard, &stray.path)
+        && image.topic_by_id(&topic_id).is_some_and(|it| shard.topic_config(&image, &it.name).unclean_leader_election);
+    if stray.cause == Cause::Journal || evidence.reason(stray.cause).is_some() {
         return Some(evidence);
     }
     let (id, strays) = (TopicIdPartition { topic_id, partition: stray.partition.partition }, &shard.shared.stray_logs);
