@@ -100,6 +100,52 @@ def test_a_standalone_node_reports_a_log_that_its_metadata_lacks_and_leaves_it_i
     wait_for(lambda: listed() == [(str(renamed), "unknown")], lambda: f"only the new name is listed: {listed()}", 30)
 
 
+def test_a_standalone_node_serves_its_oldest_segments_again_when_they_are_put_back(make_broker, tmp_path):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    node.create_topic("t", [[1]], segment_bytes=1 << 20)
+    values = [b"%d " % n + bytes(600_000) for n in range(3)]
+    assert not any(node.produce("t", [value]) for value in values)
+    broker.stop()
+    moved = [shutil.move(file, tmp_path) for file in broker.data.glob(f"t-0/{0:020}.*")]
+    broker.start()
+    wait_for_status(broker, "degraded")
+    broker.stop()
+    for file in moved:
+        shutil.copy(file, broker.data / "t-0")
+    broker.start()
+    assert list(read(node, "t").values()) == values
+
+
+@pytest.mark.loop_mount
+@pytest.mark.parametrize("cause", ["damage", "truncation"])
+def test_a_replica_catches_up_although_its_disk_has_no_room_beside_the_stray_log(make_disk, make_cluster, cause):
+    cluster = make_cluster(NODE, NODE, controllers=[NODE])
+    cluster[1].log_dirs = [(data := make_disk(32).path / "data")]
+    cluster[1].configure(metadata_log_dir=cluster[1].directory / "metadata")
+    cluster.start().create_topic("t", [[1, 2]], segment_bytes=1 << 20, unclean_leader_election_enable=str(cause == "truncation").lower())
+
+    def write(first):
+        assert not any(cluster.produce("t", [b"%d " % n + bytes(900_000)]) for n in range(first, first + 16))
+
+    if cause == "truncation":
+        cluster[2].stop()
+        cluster.wait_for_isr("t", [1])
+    write(0)
+    cluster[1].kill()
+    if cause == "truncation":
+        cluster[2].start()
+    cluster.wait_for_leader("t", 2)
+    if cause == "truncation":
+        write(100)
+    else:
+        (data / "recovery-point-offset-checkpoint").unlink(missing_ok=True)
+        flip_bit(data / f"t-0/{0:020}.log", 1000)
+    cluster[1].start()
+    cluster.wait_for_isr("t")
+    assert len(cluster.wait_for_equal_replicas("t")) == 16
+    assert metric(cluster[1], "corelog_log_removed_bytes_total", reason={"damage": "copied", "truncation": "unclean_election"}[cause]) > 0
+
+
 @pytest.mark.parametrize("cause", ["truncation", "reassignment"])
 def test_acknowledged_records_that_an_unclean_election_drops_stay_in_a_stray_log(make_cluster, cause):
     # The old leader then does not know that its last records are committed.

@@ -87,14 +87,25 @@ impl Output {
     /// the last of those it replaces, for retention by time.
     pub fn finish(mut self, old: Vec<ClosedSegment>, next: Offset) -> Result<Replacement, CleanError> {
         self.segment.finish_time_index();
-        let written = self.write_and_sync(old.last().map(|last| last.base));
+        let written = self.write_and_sync(old.last().map(|last| last.base)).map_err(CleanError::Write);
+        let written = written.and_then(|()| old.iter().try_for_each(|old| self.check_length(old)));
         // After a crash, such leftovers would void a later swap.
-        written.inspect_err(|_| _ = remove_cleaned(&self.dir, self.segment.base)).map_err(CleanError::Write)?;
+        written.inspect_err(|_| _ = remove_cleaned(&self.dir, self.segment.base))?;
         self.segment.written.next = next;
         self.segment.synced = true;
         self.segment.txn_index = TxnIndexState::Entries(self.aborted.len() as u32);
         self.segment.file = None;
         Ok(Replacement::new(self.dir, old, self.segment))
+    }
+
+    /// Bytes that the log does not know of were not read, so the new segment does not replace them.
+    fn check_length(&self, old: &ClosedSegment) -> Result<(), CleanError> {
+        let len = fs::len(&FileKind::Log.path(&self.dir, old.base)).unwrap_or(0);
+        if len > old.size.into() {
+            let why = "its file has grown, as when a lost one is put back. Restart the broker to load it";
+            return Err(CleanError::uncleanable(old.base, why));
+        }
+        Ok(())
     }
 
     fn write_and_sync(&mut self, dated_as: Option<Offset>) -> io::Result<()> {

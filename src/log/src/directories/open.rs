@@ -301,8 +301,8 @@ impl LogDirs {
             log.can_be_repaired = true;
             log.is_contiguous_after_recovery_point =
                 dir.has_recovery_point(&wanted.name) && !(dir.had_foreign_crash && wanted.config.compact);
-            expected.hold_missing_segments(&path, &mut log.found, known.log_start)?;
         }
+        expected.hold_missing_segments(&mut log, known.log_start)?;
         Ok(Prepared { id: wanted.id, log, recovery, bytes_to_check, expected, health: dir.health().clone() })
     }
 }

@@ -101,13 +101,20 @@ impl Expected {
     }
 
     /// Puts an empty segment in the place of each missing one, for a repair to fill. Without a first segment the log start offset
-    /// would rise, and the other replicas would delete their records too. Blocking.
-    pub(crate) fn hold_missing_segments(&self, path: &Path, found: &mut Found, log_start: Offset) -> io::Result<()> {
+    /// would rise: the other replicas would delete their records too, and a later start the files that were put back. Blocking.
+    pub(crate) fn hold_missing_segments(&self, log: &mut UnrecoveredLog, log_start: Offset) -> io::Result<()> {
+        let UnrecoveredLog { dir, found, gaps, can_be_repaired, is_only_copy, .. } = log;
         for base in self.missing_segment.into_iter().chain(found.lost_segments.range(log_start..).copied()) {
-            let Some((_, next)) = found.segments.range(base..).next().filter(|(next, _)| **next > base) else {
+            let Some((&end, next)) = found.segments.range(base..).next().filter(|(next, _)| **next > base) else {
                 continue;
             };
-            found.segments.insert(base, create_placeholder(path, base, next.mtime_ms)?);
+            if *can_be_repaired {
+                found.segments.insert(base, create_placeholder(dir, base, next.mtime_ms)?);
+            } else if *is_only_copy {
+                found.segments.insert(base, create_empty_segment(dir, base, next.mtime_ms)?);
+                // Recovery must not take this gap for the end of what was flushed.
+                gaps.note_lost(base..end);
+            }
         }
         Ok(())
     }
@@ -115,8 +122,12 @@ impl Expected {
 
 /// Creates an empty segment that stands for lost records until a repair fills it. Blocking.
 pub(super) fn create_placeholder(dir: &Path, base: Offset, mtime_ms: i64) -> io::Result<FoundSegment> {
-    let path = FileKind::Log.path(dir, base);
     mark_damaged(dir)?;
+    create_empty_segment(dir, base, mtime_ms)
+}
+
+fn create_empty_segment(dir: &Path, base: Offset, mtime_ms: i64) -> io::Result<FoundSegment> {
+    let path = FileKind::Log.path(dir, base);
     File::open(&path, OpenMode::Create)?;
     // Retention goes by this time.
     fs::set_mtime_ms(&path, mtime_ms)?;

@@ -4,6 +4,7 @@ pub mod deleted_keys;
 pub(crate) mod found;
 mod lone_epoch;
 pub mod loss;
+mod lost_aborts;
 pub mod mend;
 pub mod progress;
 pub(crate) mod rebuild;

@@ -5,6 +5,7 @@
 //! none: compaction left it, or an earlier repair that found those records on no replica.
 
 use super::loss::create_placeholder;
+use super::lost_aborts::LostAborts;
 use super::rebuild::replay_producers;
 use super::segments::closed_segment;
 use super::txn_rebuild;
@@ -12,7 +13,7 @@ use crate::appending::append::replay_producer;
 use crate::cleaner::output::Output;
 use crate::core::Log;
 use crate::format::epochs::Epochs;
-use crate::format::files::{FileKind, offsets_of};
+use crate::format::files::{FileKind, if_found, offsets_of};
 use crate::format::intact::IntactBatches;
 use crate::format::snapshot;
 use crate::reading::walk::place_of;
@@ -70,12 +71,16 @@ pub struct SegmentRepair {
     batches: Option<IntactBatches>,
     /// The end of the last intact batch that the survey has seen, as position and offset.
     surveyed: (u64, Offset),
+    /// The length of the file under the segment's name when the survey began; zero if there was none.
+    found_len: u64,
     pub holes: Vec<Hole>,
     /// A file is short, missing or malformed, or has damaged bytes. Otherwise a hole may be the work of compaction.
     pub has_bad_file: bool,
     pub looks_compacted: bool,
     /// The new segment, with its base offset.
     output: Option<(Output, Offset)>,
+    /// `None` until the copying begins. An empty segment that only stands for a vanished one gets no markers.
+    lost_aborts: Option<LostAborts>,
     /// The position in the old segment up to which it is copied.
     copied: u64,
     /// The damaged bytes of these are kept.
@@ -107,10 +112,12 @@ impl Log {
             full_bytes: self.config.segment_bytes.clamp(FULL_BYTES.0, FULL_BYTES.1),
             batches: None,
             surveyed: (0, segment.base),
+            found_len: 0,
             holes: Vec::new(),
             has_bad_file: false,
             looks_compacted: false,
             output: None,
+            lost_aborts: None,
             copied: 0,
             unfilled: Vec::new(),
             segment,
@@ -186,6 +193,10 @@ impl SegmentRepair {
         Ok(self.file()?.map_or(Ok(0), |file| file.len())?.min(self.segment.written.size.into()))
     }
 
+    fn len_by_name(&self) -> io::Result<u64> {
+        Ok(if_found(fs::len(&self.segment.path(&self.dir)))?.unwrap_or(0))
+    }
+
     fn open_batches(&mut self) -> io::Result<()> {
         if self.batches.is_none() {
             let bytes = 0..self.len()?;
@@ -256,6 +267,9 @@ impl SegmentRepair {
 
     /// One step of the search for holes. True at its end.
     pub fn survey(&mut self) -> io::Result<bool> {
+        if self.batches.is_none() {
+            self.found_len = self.len_by_name()?;
+        }
         self.open_batches()?;
         let limit = self.surveyed.0 + STEP_BYTES;
         while let Some(batch) = self.batches.as_mut().map(IntactBatches::next_batch).transpose()?.flatten() {
@@ -371,6 +385,14 @@ impl SegmentRepair {
 
     /// Adds whole batches to the new segment.
     pub fn append(&mut self, batches: &[u8]) -> io::Result<()> {
+        let is_in_hole = |offset| self.holes.iter().any(|hole| hole.offsets.contains(&offset));
+        let find = || LostAborts::find(&self.dir, self.segment.base..self.offsets.end, &self.epochs, is_in_hole);
+        let aborts = self.lost_aborts.take().map_or_else(find, Ok)?;
+        let batches = self.lost_aborts.insert(aborts).merge(batches);
+        self.write(&batches)
+    }
+
+    fn write(&mut self, batches: &[u8]) -> io::Result<()> {
         let Some(first) = place_of(batches, 0) else { return Ok(()) };
         let output = self.take_output(first.base)?;
         Ok(self.output.insert(output).0.append(batches)?)
@@ -387,8 +409,11 @@ impl SegmentRepair {
         self.unfilled.push(hole);
     }
 
-    /// Makes the new segment durable, with its indexes.
-    pub fn finish(&mut self, EarlierSegments(earlier): &EarlierSegments) -> io::Result<Replacement> {
+    /// Makes the new segment durable, with its indexes. `None` if the old file has changed since the survey: an operator may be
+    /// putting a lost one back.
+    pub fn finish(&mut self, EarlierSegments(earlier): &EarlierSegments) -> io::Result<Option<Replacement>> {
+        let markers = self.lost_aborts.take().map(|mut it| it.take_before(self.end()));
+        self.write(&markers.unwrap_or_default())?;
         let (mut output, base) = self.take_output(self.segment.base)?;
         let snapshots = offsets_of(&self.dir, FileKind::Snapshot)?;
         // The old entries know of batches that may be gone.
@@ -405,12 +430,16 @@ impl SegmentRepair {
         // The new segment takes the time of this file, which may be missing.
         File::open(&self.segment.path(&self.dir), OpenMode::Create)?;
         let mut replacement = output.finish(vec![ClosedSegment::of(&self.segment)], self.end())?;
+        if self.len_by_name()? != self.found_len {
+            return replacement.discard().map(|()| None);
+        }
         replacement.reason = Reason::Copied;
-        Ok(replacement)
+        Ok(Some(replacement))
     }
 
     /// Removes what was written for the new segment.
     pub fn abandon(&mut self) -> io::Result<()> {
+        self.lost_aborts = None;
         remove_cleaned(&self.dir, self.output.take().map_or(self.segment.base, |(_, base)| base))
     }
 }

@@ -1,7 +1,8 @@
 //! Decides where a recovered log ends. Blocking.
 //!
 //! After the last sync the log ends at its first damage or unexplained gap, so that it is a prefix of what was written. Before
-//! it, damage leaves a hole and the later batches stay. Only a torn end is deleted; all else that goes is kept as a stray log.
+//! it, damage leaves a hole and the later batches stay. As in Apache Kafka, they also stay after a gap between the segments of
+//! an only replica, unless it has transactions. Only a torn end is deleted; all else that goes is kept as a stray log.
 
 use super::found::FoundSegment;
 use super::loss::{create_placeholder, mark_damaged};
@@ -73,7 +74,7 @@ pub(super) fn load_segments(
         last_overflow: None,
         last_hole: None,
     };
-    let mut has_doubtful_aborts = false;
+    let (mut has_doubtful_aborts, mut has_transactions) = (false, false);
     // Most logs have one segment, and the first push would reserve four.
     let mut segments = VecDeque::with_capacity(loader.rest.len().max(1));
     // `gap_after` counts the segments before the first gap that compaction does not explain.
@@ -126,12 +127,14 @@ pub(super) fn load_segments(
         // Compaction works from the start of a log, so its traces explain all earlier gaps.
         gap_after = gap_after.filter(|_| !checked.looks_compacted);
         has_doubtful_gap &= !checked.looks_compacted;
+        has_transactions |= checked.has_transactions;
         if is_gap_flushed {
             has_hole |= is_hole;
-        } else if has_gap && (checked.cut.is_some() || loader.rules_out_compaction()) {
+        } else if has_gap && (checked.cut.is_some() || (loader.rules_out_compaction() && !log.is_only_copy)) {
             break;
-        } else if has_gap && !is_compacted && !checked.looks_compacted {
+        } else if has_gap && (loader.rules_out_compaction() || (!is_compacted && !checked.looks_compacted)) {
             gap_after.get_or_insert(segments.len());
+            last_gap_after.get_or_insert(segments.len());
         } else if has_gap && log.cleaned < loader.next_base() {
             has_doubtful_gap |= !checked.looks_compacted;
             last_gap_after.get_or_insert(segments.len());
@@ -139,6 +142,8 @@ pub(super) fn load_segments(
     }
     // Other replicas can tell whether records are missing there.
     has_hole |= has_doubtful_gap && log.has_other_replicas();
+    // Nobody can send an only replica the later records again. But a gap could show half a transaction as committed.
+    gap_after = gap_after.filter(|_| !log.is_only_copy || has_transactions);
     // Compaction keeps the last offset. No follower could reach the end of a log that ends in a gap, and so none could join the ISR.
     let later = segments.drain(gap_after.or(last_gap_after).unwrap_or(segments.len())..).map(|segment| segment.base);
     let later = Vec::from_iter(later.chain(loader.rest.keys().copied()));

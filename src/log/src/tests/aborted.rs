@@ -10,7 +10,7 @@ use corelog_record::{BatchBuilder, batches};
 use corelog_ring::fault::{self, Op};
 
 /// A record and its abort marker.
-fn abort(log: &mut Log, producer: i64) {
+pub(super) fn abort(log: &mut Log, producer: i64) {
     accept_abort(log, producer);
     write(log);
 }
@@ -33,6 +33,31 @@ fn fetch_committed(log: &mut Log, from: i64, max_bytes: u32) -> (Vec<i64>, Vec<i
     let bytes = read(log, from, max_bytes, end.0, true).unwrap();
     let data = batches(&bytes).map_while(Result::ok).filter(|batch| !batch.header().is_control());
     (data.map(|batch| batch.header().base_offset().0).collect(), aborted.into_iter().map(|(_, first)| first).collect())
+}
+
+#[test]
+fn a_repair_writes_an_abort_marker_again_that_no_replica_has() {
+    for marker in [1, 3] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        (0..2).for_each(|producer| abort(&mut log, producer));
+        log.roll(now());
+        append(&mut log, batch(1, 10, 0));
+        flush(&mut log);
+        let path = FileKind::Log.path(log.dir(), Offset::ZERO);
+        let whole = std::fs::read(&path).unwrap();
+        let end: usize = batches(&whole).take(marker + 1).map(|it| it.unwrap().bytes().len()).sum();
+        let mut damaged = whole.clone();
+        damaged[end - 1] ^= 1;
+        std::fs::write(&path, damaged).unwrap();
+
+        let mut repair = log.repair_segment(Offset::ZERO);
+        while !repair.survey().unwrap() {}
+        let hole = repair.holes[0].clone();
+        assert!(repair.copy_until(Some(&hole)).unwrap() && repair.copy_until(None).unwrap());
+        repair.finish(&log.segments_before(&repair)).unwrap().unwrap().swap().unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), whole);
+    }
 }
 
 #[test]

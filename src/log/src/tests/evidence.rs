@@ -1,11 +1,14 @@
 //! No index, checkpoint or missing file costs a record by itself.
 
+use super::aborted::abort;
 use super::many::{dirs, wanted};
 use super::removal::{batch_len, filled, flip, intact_in};
+use crate::cleaner::tests::support as cleaner;
 use crate::format::checkpoint::{CLEANED, HIGH_WATERMARKS, LOG_STARTS, LOG_STARTS_COPY, RECOVERY_POINTS};
 use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use crate::gaps::GapHistory;
 use crate::recovery::loss::Loss;
+use crate::removal::comparison::delete_copied_segment;
 use crate::removal::replace::SEGMENT_FILES;
 use crate::removal::stray::StrayLog;
 use crate::test_support::*;
@@ -147,6 +150,19 @@ fn a_missing_first_segment_is_damage_also_after_a_crash_and_without_the_leader_e
 }
 
 #[test]
+fn a_standalone_node_keeps_the_start_and_the_later_records_of_a_log_without_its_first_segment() {
+    let (dir, wanted) = (tempfile::tempdir().unwrap(), Wanted { is_replicated: false, ..wanted(0) });
+    let mut log = dirs(&[dir.path()]).open_or_create(&wanted, now()).unwrap();
+    append(&mut log, batch(1, 100, 0));
+    log.roll(now());
+    abort(&mut log, 1);
+    fs::remove_file(FileKind::Log.path(log.dir(), Offset::ZERO)).unwrap();
+    drop(log);
+    let log = dirs(&[dir.path()]).open_or_create(&wanted, now()).unwrap();
+    assert_eq!((log.start_offset(), log.end_offset()), (Offset::ZERO, Offset(3)));
+}
+
+#[test]
 fn a_wrong_checkpoint_of_the_log_start_offset_deletes_nothing() {
     for (start, is_clean, served) in [(12, true, 3), (99, true, 3), (12, false, 3), (99, false, 3), (99, false, 0)] {
         let dir = tempfile::tempdir().unwrap();
@@ -220,6 +236,70 @@ fn a_leader_epoch_costs_a_batch_only_if_its_neighbours_differ_and_another_replic
     assert_eq!([recovered(&falling, true), recovered(&falling, false), recovered(&lone, true)], [[0, 1, 2, 3]; 3]);
     assert_eq!(recovered(&lone, false), [0, 1]);
     assert_eq!([0, 9].map(|wrong| recovered(&[(0, 1), (1, 1), (2, wrong), (3, 1)], false)), [[0, 1, 2, 3]; 2]);
+}
+
+#[test]
+fn an_unflushed_gap_ends_a_log_unless_it_is_the_only_replica_and_has_no_transactions() {
+    for (is_only_copy, has_transaction, emptied, end) in
+        [(true, false, &[10][..], 30), (true, false, &[10, 20], 10), (true, true, &[10], 10), (false, false, &[10], 10)]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = filled(dir.path());
+        if has_transaction {
+            abort(&mut log, 1);
+        }
+        let path = log.dir().to_owned();
+        drop(log);
+        emptied.iter().for_each(|base| fs::write(FileKind::Log.path(&path, Offset(*base)), []).unwrap());
+        let mut log = UnrecoveredLog::open(path, TopicPartition::new("t", 0), LogConfig::default()).unwrap();
+        log.is_only_copy = is_only_copy;
+        let mut log = log.recover(UNCLEAN, now()).unwrap();
+        let served = Vec::from_iter(all(&mut log).into_iter().map(|(base, _)| base));
+        assert_eq!((log.end_offset(), served), (Offset(end), Vec::from_iter((0..10).chain(20..end))));
+    }
+}
+
+#[test]
+fn a_repair_does_not_replace_a_lost_segment_that_was_put_back_meanwhile() {
+    for is_put_back in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        filled(dir.path()).close().unwrap();
+        let log = open(dir.path(), &LogConfig::default(), CLEAN);
+        let (path, saved) = (FileKind::Log.path(log.dir(), Offset(10)), dir.path().join("saved"));
+        fs::rename(&path, &saved).unwrap();
+        let mut repair = log.repair_segment(Offset(10));
+        while !repair.survey().unwrap() {}
+        if is_put_back {
+            fs::rename(&saved, &path).unwrap();
+        }
+        let earlier = log.segments_before(&repair);
+        assert_eq!(repair.finish(&earlier).unwrap().is_none(), is_put_back);
+        assert_eq!(names(log.dir()).iter().any(|name| name.ends_with(".cleaned")), !is_put_back);
+    }
+}
+
+#[test]
+fn compaction_does_not_replace_a_segment_that_was_put_back_in_place_of_an_empty_one() {
+    let dir = tempfile::tempdir().unwrap();
+    filled(dir.path()).close().unwrap();
+    let path = FileKind::Log.path(&dir.path().join("t-0"), Offset::ZERO);
+    let bytes = fs::read(&path).unwrap();
+    fs::write(&path, []).unwrap();
+    let mut log = open(dir.path(), &cleaner::config(1 << 20), CLEAN);
+    fs::write(&path, &bytes).unwrap();
+    let plan = cleaner::plan(&log, None, NOW_MS);
+    assert!(cleaner::run(&mut log, plan).is_err_and(|error| error.to_string().contains("has grown")));
+    assert_eq!(fs::read(&path).unwrap(), bytes);
+}
+
+#[test]
+fn a_stray_log_loses_only_whole_segments_that_the_log_has_durably() {
+    let (stray, log) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    drop([&stray, &log].map(|dir| filled(dir.path())));
+    flip(stray.path(), 9, batch_len() - 1, 0);
+    let [stray, log] = [&stray, &log].map(|dir| dir.path().join("t-0"));
+    while delete_copied_segment(&stray, &log, Offset(29)).unwrap() {}
+    assert_eq!(intact_in(&stray), Vec::from_iter((0..9).chain(20..30)));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! From errors of a member's logs to the faults of its replicas.
 
 use super::faults::{announce, clear_fault, set_fault};
-use super::holes::{rewrite_incomplete, set_damage_aside};
+use super::holes::only_replica::{rewrite_incomplete, set_damage_aside};
 use super::steps::take_offline;
 use crate::partition::{Gaps, Partition, Verdict};
 use crate::shard::failure::{dir_failed, dir_of};

@@ -3,6 +3,7 @@
 //! Invariant: a segment is replaced only by one that has all its intact batches.
 
 mod fill;
+pub(super) mod only_replica;
 
 use super::decisions::Obstacle;
 use super::detection::{is_dispensable, is_only_replica};
@@ -70,34 +71,6 @@ pub(super) fn start(shard: &Rc<Shard>, partition: &Rc<Partition>) {
         let repairer = Repairer::new(shard, partition, shard.replicas.leases.request(id, Job::Repair));
         runtime::spawn_background(async move { _ = repairer.run().await }).detach();
     }
-}
-
-/// For an only replica: writes the segments from `offset` on again whose files are missing or short. A read also needs the
-/// transaction indexes of later segments. True if there were any, and that is done.
-pub(super) async fn rewrite_incomplete(shard: &Rc<Shard>, partition: &Partition, offset: Offset) -> bool {
-    let (mut next, mut incomplete) = (offset, Vec::new());
-    while next < partition.written_offset() && !shard.is_stopping() {
-        let segment = partition.with_log(|log| log.repair_segment(next));
-        let at = std::mem::replace(&mut next, segment.end());
-        if partition.disk().run_read(move || segment.has_all_files()).await.is_ok_and(|has_all| !has_all) {
-            incomplete.push(at);
-        }
-        next = next.max(at.plus(1));
-    }
-    !incomplete.is_empty() && set_damage_aside(shard, partition, incomplete).await
-}
-
-/// For an only replica: keeps the intact batches of the segments with `offsets`, and moves the rest to a stray log. True if
-/// that is done.
-pub(super) async fn set_damage_aside(shard: &Rc<Shard>, partition: &Partition, mut offsets: Vec<Offset>) -> bool {
-    let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::Repair) else { return false };
-    let is_done = matches!(Repairer::new(shard, partition, lease).round(&mut offsets).await, Ok((None, _)));
-    if is_done {
-        shard.shared.log_warnings.clear(WarningKind::Repair, &partition.id);
-        drop(partition.update_gaps(GapHistory::forget_sizes).await);
-        resume_compaction(shard, &partition.id);
-    }
-    is_done
 }
 
 fn resume_compaction(shard: &Rc<Shard>, id: &TopicIdPartition) {
@@ -259,28 +232,6 @@ impl Repairer {
             announce(&self.shard, self.id);
         }
         Ok(())
-    }
-
-    /// The only replica stays as it is, and keeps its fault.
-    async fn serve_alone(&self) -> Result<(), Obstacle> {
-        let (is_tier_unknown, empty) = self.partition()?.with_log(|log| {
-            let empty =
-                log.segment_sizes().filter(|(base, size)| *size == 0 && log.uploaded_through(*base).is_some()).last();
-            (log.config().tiered.is_some() && log.tiered_offsets().is_none(), empty)
-        });
-        if let Some((base, _)) = empty
-            && !self.drop_if_uploaded(base).await?
-        {
-            return Ok(());
-        }
-        if is_tier_unknown {
-            return Ok(());
-        }
-        if empty.is_none() && !self.is_loss_accepted() {
-            let (partition, cause) = (self.partition()?, self.shard.shared.replica_faults.cause(&self.id));
-            report_loss(&self.shard, &partition, Some(partition.end_offset()), cause);
-        }
-        self.accept_as_it_is().await
     }
 
     async fn accept_as_it_is(&self) -> Result<(), Obstacle> {
@@ -504,7 +455,8 @@ impl Repairer {
 
     async fn replace(&self, segment: &Segment) -> Result<(), Obstacle> {
         let earlier = self.partition()?.with_log(|log| log.segments_before(&locked(segment)));
-        let replacement = self.on(segment, move |segment| segment.finish(&earlier)).await?;
+        let replacement =
+            self.on(segment, move |segment| segment.finish(&earlier)).await?.ok_or(Obstacle::Temporary)?;
         let partition = self.partition()?;
         let removable = partition.replace_segments(replacement).await.map_err(|error| self.fail(&partition, &error))?;
         remove_after(removable.ok_or(Obstacle::Temporary)?, Duration::ZERO);
