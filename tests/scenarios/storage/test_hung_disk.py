@@ -213,6 +213,26 @@ def test_a_compaction_that_hangs_is_named_and_other_disks_are_compacted_describe
     assert broker.process.wait(60) == 0
 
 
+def test_a_stop_syncs_a_disk_that_was_hung_when_it_began(disk, make_broker, tmp_path):
+    healthy = tmp_path / "healthy"
+    broker = make_broker(log_dirs=f"{disk.path}/data,{healthy}", metadata_log_dir=healthy, **WATCHED)
+    node, _, hung_topic = start_with_a_topic_on_each_disk(broker, healthy)
+    assert node.produce(hung_topic, [VALUE]) == 0
+    end = node.high_watermark(hung_topic)
+    disk.device.process.send_signal(signal.SIGSTOP)
+    try:
+        broker.process.terminate()
+        wait_for((healthy / ".kafka_cleanshutdown").exists, "the healthy directory is closed", 30)
+    finally:
+        disk.device.process.send_signal(signal.SIGCONT)
+    assert broker.process.wait(60) == 0
+    disk.cut_power()
+    disk.unmount()
+    disk.mount()
+    broker.start()
+    assert node.high_watermark(hung_topic) == end
+
+
 def test_a_marker_for_a_stalled_disk_times_out_and_the_others_are_written(large_disk, make_broker, tmp_path):
     healthy = tmp_path / "healthy"
     broker = make_broker(log_dirs=f"{large_disk.path}/data,{healthy}", metadata_log_dir=healthy, **WATCHED)

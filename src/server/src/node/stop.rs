@@ -75,9 +75,13 @@ fn finish_dirs(dirs: &LogDirs, clean: Option<i64>) -> Vec<String> {
     let mut unclean = Vec::new();
     let (hung, working): (Vec<_>, Vec<_>) = dirs.dirs().iter().partition(|dir| dir.health().is_hung());
     for dir in working.into_iter().chain(hung) {
-        let finished = dir.write_checkpoints().and_then(|()| match clean.filter(|_| !dir.is_left_unclean()) {
-            Some(epoch) => dir.write_clean_shutdown(epoch).map(|()| true),
-            None => Ok(dir.has_clean_shutdown()),
+        // Logs that were not closed were not flushed either, and a power cut after the stop would take their records.
+        let synced = if dir.is_left_unclean() && !dir.health().has_failed() { dir.sync_file_system() } else { Ok(()) };
+        let finished = synced.and_then(|()| dir.write_checkpoints()).and_then(|()| {
+            match clean.filter(|_| !dir.is_left_unclean()) {
+                Some(epoch) => dir.write_clean_shutdown(epoch).map(|()| true),
+                None => Ok(dir.has_clean_shutdown()),
+            }
         });
         let path = dir.path().display();
         match finished {
@@ -86,7 +90,7 @@ fn finish_dirs(dirs: &LogDirs, clean: Option<i64>) -> Vec<String> {
             Err(e) => {
                 tracing::error!(
                     dir = %path, error = %e,
-                    "cannot write the checkpoint files; the next start recovers this log directory"
+                    "cannot write the checkpoint files or sync; the next start recovers this log directory"
                 );
                 unclean.push(path.to_string());
             }
