@@ -223,17 +223,23 @@ def test_damage_in_a_compacted_range_is_filled_and_brings_no_deleted_key_back(cl
     assert table(cluster, "damaged", 3) == {"churn": "x", "first": "x", "second": "x"}
 
 
-def test_a_lost_segment_is_repaired_before_compaction_can_hide_it(cluster):
-    cluster.create_topic("dirty", [[1, 2, 3]], **EAGER, segment_bytes=1 << 20, min_compaction_lag_ms=3_600_000)
-    for key in ("first", "second", "third"):
-        write(cluster, "dirty", **{key: "v" * 600_000})
+@pytest.mark.parametrize("compacts_first", ["follower", "leader"])
+def test_a_lost_segment_is_repaired_before_compaction_can_hide_it(cluster, compacts_first):
+    topic, keys = f"dirty-{compacts_first}", [f"key{n}" for n in range(8)]
+    cluster.create_topic(topic, [[1, 2, 3]], **EAGER, segment_bytes=1 << 20, min_compaction_lag_ms=3_600_000)
+    for key in keys:
+        write(cluster, topic, **{key: "v" * 600_000})
     cluster[3].stop()
-    for file in cluster[3].partition_dir("dirty").glob(f"{1:020}.*"):
+    for file in cluster[3].partition_dir(topic).glob(f"{6:020}.*"):
         file.unlink()
-    cluster.start()
-    configure(cluster, TOPIC, "dirty", min_compaction_lag_ms=0)
-    compact_until_expired(cluster, "dirty", [3])
-    assert set(table(cluster, "dirty", 3)) == {"first", "second", "third", "churn"}
+    if compacts_first == "follower":
+        cluster.start()
+    configure(cluster, TOPIC, topic, min_compaction_lag_ms=0)
+    if compacts_first == "leader":
+        compact_until_expired(cluster, topic, [1])
+        cluster.start()
+    compact_until_expired(cluster, topic, [3])
+    assert set(table(cluster, topic, 3)) == {*keys, "churn"}
 
 
 def test_a_lost_segment_that_came_compacted_from_the_leader_is_repaired(make_cluster):

@@ -375,7 +375,11 @@ impl ReadLookup {
                 Some(position) if i == 0 => position,
                 _ => view.floor(self.from, if i == 0 { self.from_tail } else { None }).await?,
             };
-            let Some(first) = view.walk_to(start, self.from).await? else { continue };
+            let first = match view.walk_to(start, self.from).await {
+                Err(error) if i < skippable && error.kind() == io::ErrorKind::UnexpectedEof => None,
+                walked => walked?,
+            };
+            let Some(first) = first else { continue };
             if i < skippable && first.position.saturating_add(first.size) > view.size {
                 continue;
             }

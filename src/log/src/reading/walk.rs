@@ -47,7 +47,9 @@ impl Walk {
             place = self.in_window();
         }
         let place = place.ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidData, format!("no batch at position {} of a segment", self.position))
+            let is_torn = ((self.end - self.position) as usize) < HEADER_LEN;
+            let kind = if is_torn { io::ErrorKind::UnexpectedEof } else { io::ErrorKind::InvalidData };
+            io::Error::new(kind, format!("no batch at position {} of a segment", self.position))
         })?;
         self.position = self.position.saturating_add(place.size);
         self.read_bytes = if place.size as usize <= WINDOW / 4 { WINDOW } else { HEADER_LEN };

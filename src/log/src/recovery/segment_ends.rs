@@ -20,6 +20,10 @@ pub struct ExpectedEnd {
 impl Log {
     /// Of the closed segments after the compacted part.
     pub fn expected_ends(&self) -> Vec<ExpectedEnd> {
+        // A compaction that Apache Kafka did not finish leaves gaps after its checkpoint.
+        if self.gaps().unconfirmed_from.is_some() {
+            return Vec::new();
+        }
         let from = self.start.max(self.gaps().compacted_before);
         let closed = self.segments.iter().zip(self.segments.iter().skip(1));
         closed

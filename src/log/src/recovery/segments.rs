@@ -192,13 +192,17 @@ impl Loader<'_> {
         }
     }
 
+    /// Empty and compacted transactions have no entry, so a whole index is trusted. The segment may be split from another.
+    fn had_whole_txn_index(&self, segment: &Segment) -> bool {
+        let found = self.log.found.segments.range(..=segment.base).next_back().and_then(|(_, found)| found.txn_index);
+        found.is_some_and(|len| len > 0 && len % txn_index::ENTRY_LEN as u64 == 0)
+    }
+
     /// Whether an aborted transaction may begin in a hole, and neither a snapshot nor the old index says where.
     fn has_doubtful_abort(&self, segment: &Segment) -> io::Result<bool> {
         let is_covered = |hole| self.snapshots.iter().any(|offset| hole < *offset && *offset <= segment.base);
-        // Empty and compacted transactions have no entry, so a whole index is trusted. The segment may be split from another.
-        let found = self.log.found.segments.range(..=segment.base).next_back().and_then(|(_, found)| found.txn_index);
         Ok(self.log.has_other_replicas()
-            && found.is_none_or(|len| len == 0 || len % txn_index::ENTRY_LEN as u64 != 0)
+            && !self.had_whole_txn_index(segment)
             && segment.txn_index == TxnIndexState::Stale
             && self.last_hole.is_some_and(|hole| !is_covered(hole))
             && txn_rebuild::has_abort_marker(&self.log.dir, segment)?)
@@ -218,7 +222,8 @@ impl Loader<'_> {
             let may_lack_markers = has_hole || self.log.found.has_damage_marker || next > Some(segment.written.next);
             let flushed_before = is_flushed.then(|| next.filter(|_| may_lack_markers).unwrap_or_default());
             let snapshots = &self.snapshots[..self.snapshots.partition_point(|offset| *offset <= segment.base)];
-            txn_rebuild::rebuild(dir, segment, before, snapshots, flushed_before)?;
+            let hole = self.last_hole.filter(|hole| *hole <= segment.base && self.had_whole_txn_index(segment));
+            txn_rebuild::rebuild(dir, segment, before, snapshots, flushed_before, hole)?;
         }
         if !is_trusted_next_time {
             return write_index_tails(segment, dir);

@@ -20,7 +20,7 @@ pub(crate) fn restore(dir: &Path, segments: &mut [Segment], snapshots: &[Offset]
     }
     match as_found(dir, active)? {
         Some(entries) => active.txn_index = TxnIndexState::Entries(entries),
-        None => rebuild(dir, active, before, snapshots, Some(Offset::ZERO))?,
+        None => rebuild(dir, active, before, snapshots, Some(Offset::ZERO), None)?,
     }
     Ok(())
 }
@@ -39,19 +39,21 @@ fn as_found(dir: &Path, segment: &Segment) -> io::Result<Option<u32>> {
 }
 
 /// Writes the index of `segment` from its batches. With `flushed_before` it is durable, and the old entries before that offset
-/// stay: they know of markers that damage has taken.
+/// stay: they know of markers that damage has taken. For the same reason none is added to them that begins before `hole`.
 pub(super) fn rebuild(
     dir: &Path,
     segment: &mut Segment,
     before: &[Segment],
     snapshots: &[Offset],
     flushed_before: Option<Offset>,
+    hole: Option<Offset>,
 ) -> io::Result<()> {
     let path = FileKind::TxnIndex.path(dir, segment.base);
     let mut aborted = read_or_empty(dir, segment.base)?;
     aborted.retain(|txn| Some(txn.last) < flushed_before);
     let scanner = Scanner::open(&segment.path(dir), segment.written.size)?;
-    aborted.extend(aborted_in(scanner, dir, before, snapshots, segment.base)?);
+    let replayed = aborted_in(scanner, dir, before, snapshots, segment.base)?;
+    aborted.extend(replayed.into_iter().filter(|txn| Some(txn.first) >= hole || Some(txn.last) >= flushed_before));
     aborted.sort_by_key(|txn| txn.last);
     aborted.dedup_by_key(|txn| txn.last);
     segment.txn_index = TxnIndexState::Entries(u32::try_from(aborted.len()).unwrap_or(u32::MAX));

@@ -36,6 +36,31 @@ fn fetch_committed(log: &mut Log, from: i64, max_bytes: u32) -> (Vec<i64>, Vec<i
 }
 
 #[test]
+fn a_damaged_commit_marker_adds_no_entry_to_a_whole_index() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
+    let mut data = BatchBuilder::new(Offset(0)).producer(id, epoch, 0).transactional();
+    data.append(now().wall, None, Some(b"value"), &[]);
+    let marker = |commit| BatchBuilder::marker(id, epoch, EndTxnMarker { commit, coordinator_epoch: 0 }, now().wall);
+    // The aborted transaction has no records, as after a compaction.
+    for batch in [data, marker(true), marker(false)] {
+        log.append_as_leader(batch.build(), AppendOrigin::Coordinator, LeaderEpoch(0), now()).unwrap();
+    }
+    abort(&mut log, 8);
+    log.roll(now());
+    append(&mut log, batch(1, 10, 0));
+    let [path, index] = [FileKind::Log, FileKind::OffsetIndex].map(|kind| kind.path(log.dir(), Offset::ZERO));
+    log.close().unwrap();
+    let mut bytes = std::fs::read(&path).unwrap();
+    let commit_end: usize = batches(&bytes).take(2).map(|it| it.unwrap().bytes().len()).sum();
+    bytes[commit_end - 1] ^= 1;
+    std::fs::write(path, bytes).and_then(|()| std::fs::remove_file(index)).unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    assert_eq!(fetch_committed(&mut log, 2, u32::MAX).1, [3]);
+}
+
+#[test]
 fn a_repair_writes_an_abort_marker_again_that_no_replica_has() {
     for marker in [1, 3] {
         let dir = tempfile::tempdir().unwrap();

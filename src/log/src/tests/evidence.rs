@@ -12,7 +12,7 @@ use crate::removal::comparison::delete_copied_segment;
 use crate::removal::replace::SEGMENT_FILES;
 use crate::removal::stray::StrayLog;
 use crate::test_support::*;
-use crate::{Log, LogConfig, Recovery, UnrecoveredLog, Wanted};
+use crate::{Log, LogConfig, Read, Recovery, UnrecoveredLog, Wanted};
 use corelog_base::{Now, Offset, TimestampMs, TopicPartition};
 use std::fs;
 use std::path::Path;
@@ -290,6 +290,22 @@ fn compaction_does_not_replace_a_segment_that_was_put_back_in_place_of_an_empty_
     let plan = cleaner::plan(&log, None, NOW_MS);
     assert!(cleaner::run(&mut log, plan).is_err_and(|error| error.to_string().contains("has grown")));
     assert_eq!(fs::read(&path).unwrap(), bytes);
+}
+
+#[test]
+fn a_reader_may_pass_a_closed_segment_that_is_cut_anywhere_in_a_batch() {
+    for rest in [1, 30, 60, 61, 100] {
+        let dir = tempfile::tempdir().unwrap();
+        filled(dir.path()).close().unwrap();
+        let file = fs::File::options().write(true).open(FileKind::Log.path(&dir.path().join("t-0"), Offset::ZERO));
+        file.unwrap().set_len((9 * batch_len() + rest) as u64).unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        let first_offsets = [false, true].map(|skips| {
+            let Ok(Read::Lookup(lookup)) = log.read(Offset(9), 1000, Offset(30), true) else { panic!("no look-up") };
+            wait(lookup.skipping_torn_end(skips).run()).ok().map(|plan| plan.first_offset)
+        });
+        assert_eq!(first_offsets, [None, Some(Offset(10))], "{rest}");
+    }
 }
 
 #[test]

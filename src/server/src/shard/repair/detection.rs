@@ -68,8 +68,7 @@ pub(in crate::shard) fn note_opened(shard: &Rc<Shard>, partition: &Rc<Partition>
 /// Looks for missing segments in the background. Nobody reads a follower, so it would otherwise learn of them only as the leader.
 fn check_segment_ends(shard: &Rc<Shard>, partition: &Partition) {
     let (ends, dir) = partition.with_log(|log| (log.expected_ends(), log.shared_dir()));
-    // A compaction that Apache Kafka did not finish leaves gaps after its checkpoint.
-    if ends.is_empty() || partition.with_log(|log| log.gaps().unconfirmed_from.is_some()) {
+    if ends.is_empty() {
         return;
     }
     let (shard, id, disk) = (shard.clone(), partition.id, partition.disk());

@@ -1,12 +1,13 @@
 //! Prepares a follower's log for a gap in the leader's. The next fetch then gets the records again.
 
 use super::repair_fetch::{Answer, ask};
-use crate::partition::{LeaderOffsets, Partition};
+use crate::partition::{LeaderOffsets, Partition, Verdict};
 use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
 use crate::shard::maintenance::tombstones::report_difference;
 use crate::shard::replicas::{Job, Lease};
 use corelog_base::{LeaderEpoch, Offset, ProducerId};
+use corelog_cluster::replication::ReplicaFault;
 use corelog_log::gaps::{Compaction, Fetch, GapHistory};
 use corelog_record::control::EndTxnMarker;
 use corelog_record::{BatchBuilder, batches};
@@ -19,7 +20,31 @@ const LOOK_AHEAD_BYTES_MAX: usize = 16 << 20;
 
 pub(super) fn record_gap(shard: Rc<Shard>, partition: Rc<Partition>, fetch: Fetch) {
     let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::GapUpdate) else { return };
-    runtime::spawn(async move { update(&shard, &partition, &lease, |gaps| gaps.note_fetch(&fetch)).await }).detach();
+    runtime::spawn(async move {
+        if !has_unrepaired_gap(&shard, &partition).await && !lease.is_cancelled() {
+            update(&shard, &partition, &lease, |gaps| gaps.note_fetch(&fetch)).await;
+        }
+    })
+    .detach();
+}
+
+/// Once the leader's compaction is recorded, it explains all earlier gaps too. So a lost segment has to be found, and its
+/// repair begun, before that.
+async fn has_unrepaired_gap(shard: &Shard, partition: &Partition) -> bool {
+    if let Some(fault) = shard.shared.replica_faults.get(&partition.id) {
+        return fault == ReplicaFault::Damaged;
+    }
+    let (ends, dir) = partition.with_log(|log| (log.expected_ends(), log.shared_dir()));
+    for end in ends {
+        let dir = dir.clone();
+        let missing = partition.disk().run_read(move || end.missing_offsets(&dir)).await.unwrap_or_default();
+        let offset = missing.start.max(partition.local_start_offset());
+        if offset < missing.end && matches!(partition.verify(offset).await, Verdict::Gap(_)) {
+            partition.suspect(offset..offset.plus(1));
+            return true;
+        }
+    }
+    false
 }
 
 /// Keeps a producer's later commit from closing a transaction whose marker is gone.
