@@ -127,6 +127,8 @@ def test_a_replica_catches_up_although_its_disk_has_no_room_beside_the_stray_log
     def write(first):
         assert not any(cluster.produce("t", [b"%d " % n + bytes(900_000)]) for n in range(first, first + 16))
 
+    # The controller would not elect an empty log.
+    assert cluster.produce("t", [b"on both"]) == 0
     if cause == "truncation":
         cluster[2].stop()
         cluster.wait_for_isr("t", [1])
@@ -142,7 +144,7 @@ def test_a_replica_catches_up_although_its_disk_has_no_room_beside_the_stray_log
         flip_bit(data / f"t-0/{0:020}.log", 1000)
     cluster[1].start()
     cluster.wait_for_isr("t")
-    assert len(cluster.wait_for_equal_replicas("t")) == 16
+    assert len(cluster.wait_for_equal_replicas("t")) == 17
     assert metric(cluster[1], "corelog_log_removed_bytes_total", reason={"damage": "copied", "truncation": "unclean_election"}[cause]) > 0
 
 
