@@ -89,8 +89,10 @@ impl SegmentView {
         if let Some(file) = &self.file {
             return Ok(file.clone());
         }
-        let path = self.path_of(FileKind::Log);
-        let file = Disk::of(&path).run_lookup(move || open_even_if_deleted(&path, OpenMode::ReadWrite)).await?;
+        let (path, size) = (self.path_of(FileKind::Log), self.size.into());
+        let disk = Disk::of(&path);
+        let open = move || open_even_if_deleted(&path, OpenMode::ReadWrite).inspect(|file| file.expect_len(size));
+        let file = disk.run_lookup(open).await?;
         self.file = Some(file.clone());
         Ok(file)
     }

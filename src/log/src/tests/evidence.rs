@@ -299,7 +299,7 @@ fn a_reader_may_pass_a_closed_segment_that_is_cut_anywhere_in_a_batch() {
         filled(dir.path()).close().unwrap();
         let file = fs::File::options().write(true).open(FileKind::Log.path(&dir.path().join("t-0"), Offset::ZERO));
         file.unwrap().set_len((9 * batch_len() + rest) as u64).unwrap();
-        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        let log = open(dir.path(), &LogConfig::default(), CLEAN);
         let first_offsets = [false, true].map(|skips| {
             let Ok(Read::Lookup(lookup)) = log.read(Offset(9), 1000, Offset(30), true) else { panic!("no look-up") };
             wait(lookup.skipping_torn_end(skips).run()).ok().map(|plan| plan.first_offset)

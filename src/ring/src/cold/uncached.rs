@@ -49,7 +49,7 @@ impl File {
     /// closes the connection, and the other partitions of the response are lost with it.
     ///
     /// # Errors
-    /// Of the read.
+    /// Of the read, or `UnexpectedEof`.
     pub async fn check_readable(&self, pos: u64, len: usize) -> io::Result<()> {
         if !self.has_failed_a_read() {
             return Ok(());
@@ -58,7 +58,10 @@ impl File {
         while done < len {
             let read = Box::pin(self.read_cold(pos + done as u64, CHUNK_BYTES.min(len - done))).await?;
             if read.is_empty() {
-                break;
+                return Err(io::Error::new(
+                    io::ErrorKind::UnexpectedEof,
+                    "the file is shorter than what was written to it",
+                ));
             }
             done += read.len();
         }

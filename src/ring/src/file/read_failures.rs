@@ -47,6 +47,13 @@ impl File {
         }
     }
 
+    /// Counts a file with fewer than `len` bytes as failed, before a response promises them. Blocking.
+    pub fn expect_len(&self, len: u64) {
+        if self.len().is_ok_and(|found| found < len) {
+            self.record_read_failure();
+        }
+    }
+
     /// Whether a read of this file has failed while it was being sent, through any descriptor.
     #[inline]
     pub fn has_failed_a_read(&self) -> bool {
