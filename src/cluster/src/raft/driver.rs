@@ -38,7 +38,7 @@ pub trait QuorumHost {
     fn committed(&self, image: &MetadataImage);
     /// The disk holds up the observer, or no longer does.
     fn set_stalled(&self, _is_stalled: bool) {}
-    /// The disk holds up this voter, or no longer does. It loses its leader then, who may well be active.
+    /// This voter's disk has stalled, or has recovered. A stalled voter reports no leader, even if one is active.
     fn set_voter_stalled(&self, _is_stalled: bool) {}
     /// True once after the node at the leader's address has denied being the leader. The observer's own connection may be
     /// from before the address changed hands.

@@ -89,7 +89,7 @@ pub struct Isr {
     followers: Vec<FollowerProgress>,
     /// The end of the last batch with acks=1.
     leader_acks_end: Offset,
-    /// Until then such batches are refused.
+    /// Batches with acks=1 are refused until this time.
     handover_until: Instant,
 }
 
@@ -284,8 +284,8 @@ impl Isr {
         self.leader_acks_end = end;
     }
 
-    /// True if any follower can be elected without losing an acknowledged record. That stays so `until` then, as long as
-    /// the leader heeds [`Self::is_handing_over`]. Batches from `written` on are not acknowledged yet.
+    /// True if every in-sync follower has all acknowledged records. [`Self::is_handing_over`] then holds up to `until`.
+    /// Batches from `written` on are not acknowledged yet.
     pub fn begin_handover(&mut self, written: Offset, until: Instant) -> bool {
         let acknowledged = self.leader_acks_end.min(written);
         let is_safe = self.replicated_offset(acknowledged) >= acknowledged;

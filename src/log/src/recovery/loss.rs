@@ -101,7 +101,8 @@ impl Expected {
     }
 
     /// Puts an empty segment in the place of each missing one, for a repair to fill. Without a first segment the log start offset
-    /// would rise: the other replicas would delete their records too, and a later start the files that were put back. Blocking.
+    /// would rise. The other replicas would then delete their records too, and the next start would delete restored files.
+    /// Blocking.
     pub(crate) fn hold_missing_segments(&self, log: &mut UnrecoveredLog, log_start: Offset) -> io::Result<()> {
         let UnrecoveredLog { dir, found, gaps, can_be_repaired, is_only_copy, .. } = log;
         for base in self.missing_segment.into_iter().chain(found.lost_segments.range(log_start..).copied()) {

@@ -142,7 +142,8 @@ pub(super) fn load_segments(
     }
     // Other replicas can tell whether records are missing there.
     has_hole |= has_doubtful_gap && log.has_other_replicas();
-    // Nobody can send an only replica the later records again. But a gap could show half a transaction as committed.
+    // An only replica keeps the segments after a gap, since it cannot fetch them again. With transactions it does not:
+    // consumers could get a part of one as committed.
     gap_after = gap_after.filter(|_| !log.is_only_copy || has_transactions);
     // Compaction keeps the last offset. No follower could reach the end of a log that ends in a gap, and so none could join the ISR.
     let later = segments.drain(gap_after.or(last_gap_after).unwrap_or(segments.len())..).map(|segment| segment.base);

@@ -39,7 +39,7 @@ fn as_found(dir: &Path, segment: &Segment) -> io::Result<Option<u32>> {
 }
 
 /// Writes the index of `segment` from its batches. With `flushed_before` it is durable, and the old entries before that offset
-/// stay: they know of markers that damage has taken. For the same reason none is added to them that begins before `hole`.
+/// stay: they know of markers that damage has taken. Before that offset, no transaction that spans `hole` is added.
 pub(super) fn rebuild(
     dir: &Path,
     segment: &mut Segment,

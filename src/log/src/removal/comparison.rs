@@ -73,8 +73,8 @@ impl LogCursor {
     }
 }
 
-/// Deletes the first segment in `stray` that `log` has whole before `safe_end`, where its committed and durable records end.
-/// False if there is none.
+/// Deletes the first segment of `stray` whose batches are all in `log`, before `safe_end`. Up to there `log` is committed and
+/// durable. False if there is no such segment.
 pub fn delete_copied_segment(stray: &Path, log: &Path, safe_end: Offset) -> io::Result<bool> {
     for base in segment_bases(stray)?.into_iter().take_while(|base| *base < safe_end) {
         let file = File::open(&FileKind::Log.path(stray, base), OpenMode::Read)?;

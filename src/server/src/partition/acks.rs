@@ -96,7 +96,7 @@ impl Acks {
         self.fail(ErrorCode::KafkaStorageError, |w| w.required > written);
     }
 
-    /// Tells `error` to those who do not wait for followers.
+    /// Fails the waiting batches with acks=0 or acks=1.
     pub fn fail_leader_acks(&mut self, error: ErrorCode) {
         self.written.drain(..).for_each(|waiting| waiting.answer(Err(error)));
     }

@@ -109,7 +109,7 @@ impl Partition {
             && self.update_isr(|isr| isr.remove_lagging(end, lag_max, now)) == Some(true)
     }
 
-    /// False while an in-sync follower lacks a record that was acknowledged with acks=1. Otherwise no more are, `until` then.
+    /// False while an in-sync follower lacks an acknowledged record. Otherwise it refuses batches with acks=1 up to `until`.
     pub fn begin_handover(&self, until: Instant) -> bool {
         let state = &mut *self.state.borrow_mut();
         let Role::Leader(isr) = &mut state.role else { return true };

@@ -192,7 +192,7 @@ impl Watcher {
         let has_lasted = self.voter.count(!is_voter_stalled.get()) >= self.limit;
         let is_heard =
             self.member.facts().last_heartbeat.is_some_and(|at| now.since(at) <= config.heartbeat_interval * 2);
-        // It cannot learn of a new active controller, but it notices that its followers have left.
+        // A stalled voter does not learn of a new active controller. Followers that stop fetching show that leaders have moved.
         let is_replaced = shared.last_isolated.get() > shared.session_renewed.get();
         is_voter_stalled.get() && (blockage.wants_fence() || is_replaced || (has_lasted && is_heard))
     }
