@@ -2,7 +2,7 @@
 //! Blocking.
 
 use super::error::CleanError;
-use crate::format::files::{CLEANED_SUFFIX, FileKind};
+use crate::format::files::{CLEANED_SUFFIX, FileKind, if_found};
 use crate::format::index::{Entry, Index, OffsetEntry, TimeEntry};
 use crate::format::scan::Scanner;
 use crate::format::txn_index::AbortedTxn;
@@ -100,8 +100,8 @@ impl Output {
 
     /// Bytes that the log does not know of were not read, so the new segment does not replace them.
     fn check_length(&self, old: &ClosedSegment) -> Result<(), CleanError> {
-        let len = fs::len(&FileKind::Log.path(&self.dir, old.base)).unwrap_or(0);
-        if len > old.size.into() {
+        let len = if_found(fs::len(&FileKind::Log.path(&self.dir, old.base))).map_err(CleanError::Read)?;
+        if len > Some(old.size.into()) {
             let why = "its file has grown, as when a lost one is put back. Restart the broker to load it";
             return Err(CleanError::uncleanable(old.base, why));
         }
