@@ -54,6 +54,14 @@ BUGS = [
         "knows_start()",
         "knows_start() && !config.compact",
     ),
+    # Handovers
+    Bug(
+        "a leader hands over before its followers have its records",
+        "handover",
+        "cluster/src/replication/isr/handover.rs",
+        "self.is_replicated(self.handover.leader_acks_end)",
+        "true",
+    ),
     # Evidence for a removal
     Bug(
         "a truncation forgets an unclean election",

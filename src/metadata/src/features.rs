@@ -36,6 +36,8 @@ pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
 pub const LOG_END_REPORTS: &str = "corelog.log.end.reports";
 /// Declared by a broker that reports the crashes of others, and may be fenced on their reports. It is never finalized.
 pub const CRASH_DETECTION: &str = "corelog.crash.detection";
+/// Declared by a broker that hands its leaderships over when the controller asks. It is never finalized.
+pub const LEADER_HANDOVER: &str = "corelog.leader.handover";
 /// Its highest level is one more than the generation in which a broker may change the object store. It is never finalized.
 pub const REMOTE_GENERATION: &str = "corelog.remote.generation";
 /// The feature under which the voters are kept in the log (KIP-853). Its level is in control records, not in the image.

@@ -1,11 +1,14 @@
 """Leaders and followers, with Apache Kafka on either side. Brokers 1 and 2 are corelog, broker 3 is Java."""
 
+import contextlib
+import os
 import uuid
 
 import pytest
 from kafka.record.memory_records import MemoryRecords
 
 from harness.cluster import CORELOG, JAVA, SHARDS, wait_for
+from harness.tiered import health
 from harness.wire import Connection
 
 NOT_LEADER, TIMED_OUT, NOT_ENOUGH_REPLICAS, UNKNOWN_TOPIC_ID = 6, 7, 19, 100
@@ -207,3 +210,33 @@ def test_a_followers_session_keeps_a_bounded_number_of_unknown_partitions(cluste
         assert errors(first) == [UNKNOWN_TOPIC_ID] * cores * each
         second = connection.ask(1, 13, ReplicaId=9, SessionId=first["SessionId"], SessionEpoch=1)
         assert cores * 10_000 <= len(errors(second)) < cores * each
+
+
+@pytest.mark.corelog
+@pytest.mark.parametrize("cause", ["election", "reassignment", "damage"])
+def test_a_leader_that_could_go_on_gives_way_only_to_a_follower_with_all_acknowledged_records(make_cluster, cause):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], broker_session_timeout_ms=60_000, replica_lag_time_max_ms=600_000).start()
+    cluster.create_topic("t", [[1, 2]], segment_bytes=1 << 20)
+    leader, values = cluster[1], [b"%d " % n + bytes(900_000) for n in range(15)]
+    assert not any(cluster.produce("t", [value]) for value in values[:3])
+    cluster[2].freeze()
+    # More than the fetches that wait at the leader can take.
+    assert not any(cluster.produce("t", [value], acks=1, via=leader) for value in values[3:-1])
+    if cause == "damage":
+        os.truncate(min(leader.partition_dir("t").glob("*.log")), 0)
+        wanted = [{"Topic": "t", "Partitions": [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1000}]}]
+
+        def is_repair_waiting():
+            with contextlib.suppress(OSError):
+                cluster.ask(1, 12, leader, Topics=wanted)
+            return "awaiting_replica" in str(health(leader))
+
+        wait_for(is_repair_waiting, "the leader finds the damage", 30)
+    else:
+        cluster.reassign("t", [2, 1] if cause == "election" else [2], wait=False, via=leader)
+        assert cluster.elect("t", via=leader) == TIMED_OUT
+    assert cluster.produce("t", values[-1:], acks=1, via=leader) == 0
+    cluster[2].thaw()
+    if cause != "damage":
+        cluster.wait_for_leader("t", 2)
+    assert len(cluster.wait_for_equal_replicas("t", replicas=[2] if cause == "reassignment" else [1, 2])) == len(values)

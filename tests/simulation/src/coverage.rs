@@ -49,6 +49,7 @@ pub const REQUIRED: &[&str] = &[
     "ISR shrinks",
     "journal commits torn",
     "keys compacted away",
+    "leaders that handed over",
     "log dirs emptied by moves",
     "logs compacted completely",
     "logs damaged",

@@ -79,6 +79,7 @@ fn required_by(situation: Situation) -> &'static [(&'static str, &'static str)] 
     match situation {
         Situation::RefusedPort => &[("corelog.crash.detection.ms", "200"), ("broker.session.timeout.ms", "9000")],
         Situation::LateIsrChange => &[("broker.session.timeout.ms", "9000"), ("request.timeout.ms", "5000")],
+        Situation::Handover => &[("broker.session.timeout.ms", "20000")],
         Situation::HeldCore => &[("corelog.log.dir.stall.timeout.ms", "6000")],
         Situation::OffsetExpiry => {
             &[("offsets.retention.check.interval.ms", "300"), ("group.consumer.session.timeout.ms", "60000")]

@@ -73,6 +73,8 @@ pub enum Situation {
     SlowReassignment,
     /// Drill: one core of a broker is held, first for less than the stall timeout and then for longer.
     HeldCore,
+    /// Drill: planned changes of leader under producers with acks=1, while links are slow.
+    Handover,
 }
 
 /// Each drill with its weight among the seeds of a cluster, and among those of a standalone node.
@@ -89,6 +91,7 @@ const DRILLS: &[(Situation, usize, usize)] = &[
     (Situation::LateIsrChange, 1, 0),
     (Situation::SlowReassignment, 1, 0),
     (Situation::HeldCore, 2, 0),
+    (Situation::Handover, 3, 0),
 ];
 
 impl Situation {

@@ -4,7 +4,7 @@
 use super::DifferingLogs;
 use super::brokers::{crashes::CrashDetector, registration, sessions::Sessions};
 use super::draft::Draft;
-use super::partitions::elections;
+use super::partitions::{elections, handover};
 use super::recovery::{Recovery, Timeouts};
 use super::{ControllerConfig, Decision, LocalNode, QuorumView, Refusal, delegation_tokens, features};
 use corelog_base::{BrokerId, ErrorCode, Instant, Now};
@@ -33,6 +33,7 @@ pub struct ActiveController {
     last_tick: Instant,
     preferred_election: Periodic,
     unclean_election: Periodic,
+    handover_requests: Periodic,
     token_expiry: Periodic,
     no_op: Periodic,
 }
@@ -63,6 +64,7 @@ impl ActiveController {
             last_tick: now.mono,
             preferred_election: periodic(config.preferred_election_interval),
             unclean_election: periodic(config.unclean_election_interval),
+            handover_requests: periodic(Some(handover::REPEAT_INTERVAL)),
             token_expiry: periodic(config.token_expiry_interval),
             no_op: periodic(config.no_op_interval),
             config,
@@ -87,6 +89,10 @@ impl ActiveController {
         self.recovery.check_periodically(now.mono);
         self.recover(&mut draft, now.mono);
         self.unclean_election.run(now, || elections::elect_unclean_leaders(&mut draft));
+        self.handover_requests.run(now, || {
+            handover::repeat_requests(&mut draft);
+            true
+        });
         self.preferred_election.run(now, || elections::elect_preferred_leaders(&mut draft));
         self.token_expiry.run(now, || {
             let swept = delegation_tokens::sweep(image, now.wall);

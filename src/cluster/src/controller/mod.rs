@@ -31,7 +31,7 @@ pub use partitions::alter_partition::{RAISE_LEADER_EPOCH, alter_partition, raise
 pub use partitions::balancing::apply_balancer_changes;
 pub use partitions::differing_logs::DifferingLogs;
 pub use partitions::directories::assign_replicas_to_dirs;
-pub use partitions::elections::elect_leaders;
+pub use partitions::elections::{await_handovers, elect_leaders};
 pub use partitions::reassignment::alter_partition_reassignments;
 pub use producer_ids::{PRODUCER_ID_BLOCK, ProducerIdRange, allocate_producer_ids};
 pub use security::acls::{AclMatches, create_acls, delete_acls, find_acls_to_delete};

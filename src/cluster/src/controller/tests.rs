@@ -2,6 +2,7 @@
 
 mod administration;
 mod crashes;
+mod handover;
 mod partitions;
 mod quorum;
 mod recovery;

@@ -3,6 +3,8 @@
 //! The controller may elect any member of the ISR, and may have accepted a change whose response is still under way. So the
 //! high watermark waits for the members of both the committed and the proposed ISR.
 
+mod handover;
+
 use corelog_base::invariants::{Violation, require};
 use corelog_base::{BrokerId, Instant, LeaderEpoch, Offset, PartitionEpoch, Uuid};
 use corelog_metadata::PartitionRegistration;
@@ -87,10 +89,7 @@ pub struct Isr {
     committed: Vec<BrokerId>,
     proposed: Option<IsrChange>,
     followers: Vec<FollowerProgress>,
-    /// The end of the last batch with acks=1.
-    leader_acks_end: Offset,
-    /// Batches with acks=1 are refused until this time.
-    handover_until: Instant,
+    handover: handover::Handover,
 }
 
 impl Isr {
@@ -104,8 +103,7 @@ impl Isr {
             committed: registration.isr.clone(),
             proposed: None,
             followers: Vec::new(),
-            leader_acks_end: UNKNOWN_OFFSET,
-            handover_until: Instant(0),
+            handover: handover::Handover::default(),
         };
         isr.apply(registration, now);
         isr
@@ -149,6 +147,9 @@ impl Isr {
         if registration.partition_epoch > self.partition_epoch {
             self.commit(registration.isr.clone(), registration.partition_epoch);
         }
+        if registration.handover_requested.0 && registration.partition_epoch == self.partition_epoch {
+            self.begin_handover(now);
+        }
     }
 
     /// Takes the controller's state. A proposal for an earlier partition epoch can no longer be accepted.
@@ -156,11 +157,13 @@ impl Isr {
         let removed = |id| self.committed.contains(&id) && !members.contains(&id);
         self.followers.iter_mut().filter(|follower| removed(follower.id)).for_each(|follower| follower.joining = false);
         (self.committed, self.partition_epoch, self.proposed) = (members, partition_epoch, None);
+        self.handover.end();
     }
 
     /// The controller has certainly not accepted the proposal.
     pub fn withdraw_proposal(&mut self) {
         self.proposed = None;
+        self.handover.end();
         self.followers.iter_mut().for_each(|follower| follower.joining = false);
     }
 
@@ -187,6 +190,7 @@ impl Isr {
     /// Batches that were accepted before the election could not be written.
     pub fn log_rolled_back(&mut self, log_end: Offset) {
         self.epoch_start = self.epoch_start.min(log_end);
+        self.handover.log_rolled_back(log_end);
     }
 
     /// All replicas but the leader.
@@ -222,7 +226,7 @@ impl Isr {
         follower.broker_epoch = fetch.broker_epoch;
         let has_all_committed = fetch.offset >= high_watermark.max(self.epoch_start);
         if !eligible || !has_all_committed || self.proposed.is_some() || self.committed.contains(&fetch.id) {
-            return false;
+            return self.propose_handover(now);
         }
         // A new member gets the whole of replica.lag.time.max.ms.
         follower.caught_up_at = now;
@@ -276,29 +280,6 @@ impl Isr {
         let awaited =
             self.followers.iter().filter(|it| it.joining || self.committed.contains(&it.id) || is_proposed(it.id));
         awaited.fold(log_end, |offset, follower| offset.min(follower.log_end))
-    }
-
-    /// A batch that ends at `end` is acknowledged without waiting for followers.
-    #[inline]
-    pub fn note_leader_ack(&mut self, end: Offset) {
-        self.leader_acks_end = end;
-    }
-
-    /// True if every in-sync follower has all acknowledged records. [`Self::is_handing_over`] then holds up to `until`.
-    /// Batches from `written` on are not acknowledged yet.
-    pub fn begin_handover(&mut self, written: Offset, until: Instant) -> bool {
-        let acknowledged = self.leader_acks_end.min(written);
-        let is_safe = self.replicated_offset(acknowledged) >= acknowledged;
-        if is_safe {
-            self.handover_until = until;
-        }
-        is_safe
-    }
-
-    /// Whether to refuse a batch with acks=1. A leader that is left alone in the ISR stays.
-    #[inline]
-    pub fn is_handing_over(&self, now: Instant) -> bool {
-        now < self.handover_until && self.committed.len() > 1
     }
 
     /// The in-sync follower among `candidates` that holds `offset` and is furthest ahead (KIP-392).

@@ -52,12 +52,42 @@ fn a_leader_hands_over_only_when_each_in_sync_follower_has_what_it_acknowledged(
     for (id, offset) in [(2, 4), (3, 8)] {
         isr.record_fetch(fetch(id, offset), Offset(10), Offset(0), second(1));
     }
-    assert!(!isr.begin_handover(Offset(8), second(5)) && !isr.is_handing_over(second(2)));
+    assert!(!isr.offer_to_go_offline(Offset(8), second(5)) && !isr.has_offered_to_go_offline(second(2)));
     isr.commit(vec![BrokerId(1), BrokerId(3)], PartitionEpoch(1));
-    assert!(!isr.begin_handover(Offset(10), second(5)));
-    assert!(isr.begin_handover(Offset(8), second(5)), "the last batch is not written, and so not acknowledged");
-    assert_eq!([4, 5].map(|at| isr.is_handing_over(second(at))), [true, false]);
-    assert!(leader(&[1, 2], 10).begin_handover(Offset(20), second(5)), "it has taken no batch with acks=1");
+    assert!(!isr.offer_to_go_offline(Offset(10), second(5)));
+    assert!(isr.offer_to_go_offline(Offset(8), second(5)), "the last batch is not written, and so not acknowledged");
+    assert_eq!([4, 5].map(|at| isr.has_offered_to_go_offline(second(at))), [true, false]);
+    assert!(leader(&[1, 2], 10).offer_to_go_offline(Offset(20), second(5)), "it has taken no batch with acks=1");
+}
+
+/// Both followers are at offset 10 at the first second, and the leader has acknowledged up to 20.
+fn asked_to_hand_over(at: Instant) -> Isr {
+    let mut isr = leader(&[1, 2, 3], 0);
+    for id in [2, 3] {
+        isr.record_fetch(fetch(id, 10), Offset(10), Offset(0), second(1));
+    }
+    isr.note_leader_ack(Offset(20));
+    isr.apply(&registration(&[1, 2, 3], 0).merged(&Default::default()), at);
+    isr
+}
+
+#[test]
+fn a_handover_holds_appends_briefly_and_only_for_followers_that_keep_pace() {
+    assert_eq!([2, 3].map(|at| asked_to_hand_over(second(2)).holds_appends(second(at))), [true, false]);
+    assert!(!asked_to_hand_over(second(3)).holds_appends(second(3)));
+}
+
+#[test]
+fn after_its_answer_a_leader_acknowledges_only_what_all_followers_have() {
+    let mut isr = asked_to_hand_over(second(2));
+    assert!(!isr.propose_handover(second(2)));
+    assert_eq!(isr.acknowledgeable_offset(Offset(20)), Offset(20));
+    assert_eq!([2, 3].map(|id| isr.record_fetch(fetch(id, 20), Offset(20), Offset(10), second(5))), [false, true]);
+    assert_eq!(isr.proposed().map(|it| (it.members.len(), it.partition_epoch.0)), Some((3, 1)));
+    assert_eq!([5, 6].map(|at| isr.holds_appends(second(at))), [true, false]);
+    assert_eq!(isr.acknowledgeable_offset(Offset(30)), Offset(20));
+    isr.apply(&registration(&[1, 2, 3], 2), second(5));
+    assert_eq!((isr.acknowledgeable_offset(Offset(30)), isr.holds_appends(second(5))), (Offset(30), false));
 }
 
 /// Broker 3 has left the ISR by reporting its replica as offline.

@@ -1,6 +1,6 @@
 //! Brokers as they registered themselves (`BrokerRegistration`).
 
-use crate::features::{CRASH_DETECTION, LOG_END_REPORTS};
+use crate::features::{CRASH_DETECTION, LEADER_HANDOVER, LOG_END_REPORTS};
 use corelog_base::{BrokerId, Uuid};
 use corelog_protocol::messages::{self, RegisterBrokerRecord};
 use std::sync::Arc;
@@ -122,6 +122,11 @@ impl BrokerRegistration {
     /// True if it takes part in the detection of crashes.
     pub fn detects_crashes(&self) -> bool {
         self.features.iter().any(|feature| &*feature.name == CRASH_DETECTION)
+    }
+
+    /// True if a planned election waits until this leader's followers have all that it has acknowledged.
+    pub fn hands_over(&self) -> bool {
+        self.features.iter().any(|feature| &*feature.name == LEADER_HANDOVER)
     }
 
     /// True unless `directory` is known to be offline. A replica whose directory is not known counts as online.

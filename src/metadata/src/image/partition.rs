@@ -49,6 +49,20 @@ impl PartialEq for CleanSince {
 
 impl Eq for CleanSince {}
 
+/// Whether the partition's last record changed nothing. With such a record a corelog controller asks the leader to hand over.
+/// A snapshot does not keep it, so the controller repeats the request.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HandoverRequested(pub bool);
+
+/// As for [`CleanSince`].
+impl PartialEq for HandoverRequested {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for HandoverRequested {}
+
 /// A partition's replicas, leader and epochs. Changes come as whole new registrations; one with a lower partition
 /// epoch is older.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +90,7 @@ pub struct PartitionRegistration {
     /// Raised by each change.
     pub partition_epoch: PartitionEpoch,
     pub clean_since: CleanSince,
+    pub handover_requested: HandoverRequested,
 }
 
 pub(super) fn ids(raw: &[i32]) -> Vec<BrokerId> {
@@ -103,6 +118,7 @@ impl PartitionRegistration {
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: PartitionEpoch(record.partition_epoch),
             clean_since: CleanSince(LeaderEpoch(record.leader_epoch)),
+            handover_requested: HandoverRequested(false),
         }
     }
 
@@ -139,6 +155,8 @@ impl PartitionRegistration {
         if change.leader >= 0 && next.recovery == LeaderRecoveryState::Recovering {
             next.clean_since = CleanSince(next.leader_epoch);
         }
+        let PartitionChangeRecord { topic_id, partition_id, .. } = *change;
+        next.handover_requested.0 = *change == PartitionChangeRecord { topic_id, partition_id, ..Default::default() };
         next.partition_epoch = PartitionEpoch(self.partition_epoch.0.saturating_add(1));
         next
     }

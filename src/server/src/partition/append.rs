@@ -77,7 +77,9 @@ impl Partition {
     /// Step 1 for a client's batch. One that takes long to check waits, and so do those behind it: see
     /// [`take_check_due`](Self::take_check_due).
     pub fn append(&self, ask: AppendAsk, now: Now) -> Appending {
-        if self.has_queued_appends() || ask.is_deferred {
+        // A held batch is refused after the election, and nobody sends one with acks=0 again.
+        let is_held = self.holds_appends(now.mono) && ask.acks != RequiredAcks::None;
+        if self.has_queued_appends() || ask.is_deferred || is_held {
             return self.queue_append(ask, false);
         }
         match self.begin_append(&ask, now) {
@@ -105,7 +107,7 @@ impl Partition {
     /// Appends what was checked; nothing may stand against it ([`may_append_ask`](Self::may_append_ask)).
     pub(super) fn append_checked(&self, ask: &AppendAsk, checked: Checked, now: Now) -> Appending {
         let mut state = self.state.borrow_mut();
-        if ask.acks == RequiredAcks::Leader && state.isr().is_some_and(|isr| isr.is_handing_over(now.mono)) {
+        if ask.acks == RequiredAcks::Leader && state.isr().is_some_and(|isr| isr.has_offered_to_go_offline(now.mono)) {
             return Appending::failed(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower));
         }
         let epoch = state.leader_epoch();
@@ -177,7 +179,7 @@ pub(super) fn wait(
 ) -> Option<Receiver<AckResult>> {
     let done = match acks {
         RequiredAcks::All => state.high_watermark,
-        _ => state.log.committable_offset(),
+        _ => state.acknowledgeable_offset(),
     };
     (required > done).then(|| state.acks.wait_for(required, acks, deadline))
 }

@@ -109,11 +109,17 @@ impl Partition {
             && self.update_isr(|isr| isr.remove_lagging(end, lag_max, now)) == Some(true)
     }
 
+    /// Whether a handover makes producers' batches wait.
+    #[inline]
+    pub fn holds_appends(&self, now: Instant) -> bool {
+        self.state.borrow().isr().is_some_and(|isr| isr.holds_appends(now))
+    }
+
     /// False while an in-sync follower lacks an acknowledged record. Otherwise it refuses batches with acks=1 up to `until`.
-    pub fn begin_handover(&self, until: Instant) -> bool {
+    pub fn offer_to_go_offline(&self, until: Instant) -> bool {
         let state = &mut *self.state.borrow_mut();
         let Role::Leader(isr) = &mut state.role else { return true };
-        let is_ready = isr.begin_handover(state.log.written_offset(), until);
+        let is_ready = isr.offer_to_go_offline(state.log.written_offset(), until);
         if is_ready {
             state.acks.fail_leader_acks(ErrorCode::NotLeaderOrFollower);
         }

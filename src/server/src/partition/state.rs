@@ -169,7 +169,12 @@ impl State {
         self.log.note_epoch(registration.leader_epoch, end);
         // After a restart in place the epoch has begun earlier.
         let start = self.log.epochs().latest().map_or(end, |epoch| epoch.start);
-        self.role = Role::Leader(Isr::new(registration, start, now));
+        let mut isr = Isr::new(registration, start, now);
+        if end > self.high_watermark {
+            // They may have been acknowledged in an earlier epoch, or by an earlier process.
+            isr.note_leader_ack(end);
+        }
+        self.role = Role::Leader(isr);
     }
 
     pub fn registration(&self) -> Option<&PartitionRegistration> {
@@ -269,6 +274,13 @@ impl State {
             self.log.set_inconsistent(violation);
         }
         self.high_watermark > before
+    }
+
+    /// Up to where batches with acks=0 or acks=1 are done.
+    #[inline]
+    pub fn acknowledgeable_offset(&self) -> Offset {
+        let stored = self.log.committable_offset();
+        self.isr().map_or(stored, |isr| isr.acknowledgeable_offset(stored))
     }
 
     /// Below this a read-committed consumer may read.

@@ -110,7 +110,7 @@ impl Partition {
             return;
         }
         let moved = state.advance();
-        let (written, high_watermark) = (state.log.committable_offset(), state.high_watermark);
+        let (written, high_watermark) = (state.acknowledgeable_offset(), state.high_watermark);
         state.acks.complete(written, high_watermark, clock::io_completed);
         drop(state);
         if moved {

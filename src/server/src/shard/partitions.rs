@@ -111,7 +111,7 @@ impl Shard {
     async fn check_in_order(self: Rc<Self>, partition: Rc<Partition>) {
         while let Some(mut queued) = partition.next_queued() {
             let header = queued.header();
-            if let Some(refused) = admission::refusal(&self, &partition, header, self.now().mono) {
+            if let Some(refused) = admission::refusal_after_handover(&self, &partition, header).await {
                 queued.tell(refused);
                 continue;
             }

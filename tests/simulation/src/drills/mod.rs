@@ -5,6 +5,7 @@ mod absence;
 mod controller;
 mod damage;
 mod elections;
+mod handover;
 mod held_core;
 mod offset_expiry;
 mod reading;
@@ -47,6 +48,7 @@ pub async fn run(cluster: &Rc<Cluster>, situation: Situation) {
         Situation::RefusedPort => controller::refused_port(drill).await,
         Situation::LateIsrChange => controller::late_isr_change(drill).await,
         Situation::SlowReassignment => controller::slow_reassignment(drill).await,
+        Situation::Handover => handover::run(drill).await,
         Situation::HeldCore => held_core::run(drill).await,
         _ => unreachable!("{situation:?} is no drill"),
     }

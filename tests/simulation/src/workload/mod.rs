@@ -23,7 +23,7 @@ pub use consumer::{
     EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, batches, list_offset, read_damaged_log, verify_records, visible_batches,
 };
 pub use offsets::{commit_once, verify_offsets};
-pub use producer::{NewBatch, write_once, write_to};
+pub use producer::{NewBatch, write_once, write_to, write_with_leader_ack};
 
 use crate::cluster::Cluster;
 use crate::coverage::count;

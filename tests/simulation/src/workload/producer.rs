@@ -151,6 +151,12 @@ pub async fn leader_only(mut client: Client, partition: usize, pause_ms_max: u64
     }
 }
 
+/// One batch with acks=1, and where the leader has put it.
+pub async fn write_with_leader_ack(client: &mut Client, partition: usize) -> Result<Batch, ErrorCode> {
+    let (batches, mut offsets) = ([NewBatch::new(BatchBuilder::new(Offset::ZERO))], Vec::new());
+    send(client, partition, &batches, 1, &mut offsets).await.map(|()| batches[0].stored_at(offsets[0]))
+}
+
 /// One batch with acks=1, whether `broker` leads or not.
 pub async fn write_to(cluster: &Rc<Cluster>, broker: BrokerId, partition: usize) -> Result<(), ErrorCode> {
     let topic_id = cluster.metadata().image().topic_by_name(TOPIC).expect("the topic").id;

@@ -1,8 +1,9 @@
 //! AlterPartition (KIP-497, 841, 903): a leader changes the ISR.
 
+use super::handover::hands_over;
 use super::{contains_all, to_wire};
 use crate::controller::draft::Draft;
-use crate::controller::{Decision, LocalNode, check_broker_epoch, find_partition};
+use crate::controller::{Decision, DifferingLogs, LocalNode, check_broker_epoch, find_partition};
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, TopicIdPartition};
 use corelog_metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration};
 use corelog_protocol::messages::alter_partition_request::{AlterPartitionRequest, PartitionData as Proposal};
@@ -34,11 +35,12 @@ pub fn alter_partition(
     image: &MetadataImage,
     request: &AlterPartitionRequest,
     node: LocalNode,
+    differing_logs: &DifferingLogs,
 ) -> Decision<Result<AlterPartitionResponse, ErrorCode>> {
     if let Err(error) = check_broker_epoch(image, request.broker_id, request.broker_epoch) {
         return Decision::unchanged(Err(error));
     }
-    let mut draft = Draft::new(image, node);
+    let mut draft = Draft::new(image, node).avoiding(differing_logs);
     let mut response = AlterPartitionResponse::default();
     for topic in &request.topics {
         let results = topic.partitions.iter().map(|proposal| {
@@ -70,12 +72,14 @@ fn alter(
     }
     check_epochs(partition, sender, proposal)?;
     let isr = check_isr(draft.image(), partition, proposal)?;
+    let is_leader_ready = isr == partition.isr && hands_over(draft.image(), sender);
     draft.change_partition(id, |change| {
+        change.is_leader_ready = is_leader_ready;
         change.target.isr = isr;
         change.target.recovery = LeaderRecoveryState::of(proposal.leader_recovery_state);
     });
     let partition = find_partition(draft.image(), id)?;
-    // The new ISR completed a reassignment that removes the sender.
+    // The sender has handed over, or the new ISR completed a reassignment that removes it.
     if partition.leader != sender {
         return Err(ErrorCode::NewLeaderElected);
     }

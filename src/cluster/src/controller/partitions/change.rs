@@ -1,6 +1,7 @@
 //! From the wanted state of one partition to its record: completes a reassignment, maintains the eligible leader
 //! replicas (ELR, KIP-966), and elects a leader (`PartitionChangeBuilder`).
 
+use super::handover::hands_over;
 use super::{contains_all, to_wire, without};
 use crate::controller::draft::Draft;
 use crate::controller::{MIN_ISR, Mode};
@@ -27,6 +28,7 @@ pub enum Election {
 }
 
 /// A change of one partition.
+#[derive(Clone)]
 pub struct PartitionChange<'a> {
     draft: &'a Draft,
     topic: &'a str,
@@ -38,6 +40,10 @@ pub struct PartitionChange<'a> {
     pub moved: Option<(BrokerId, Uuid)>,
     /// The replica that unclean recovery chose. It becomes leader unless a complete replica can.
     pub best_log: Option<BrokerId>,
+    /// The leader says that its in-sync followers have every record that it has acknowledged.
+    pub is_leader_ready: bool,
+    /// The leader stays until it has said so.
+    awaits_handover: bool,
     excluded: Option<BrokerId>,
     lost_records: Option<BrokerId>,
 }
@@ -64,10 +70,14 @@ impl Draft {
             election: Election::AsConfigured,
             moved: None,
             best_log: None,
+            is_leader_ready: false,
+            awaits_handover: false,
             excluded: None,
             lost_records: None,
         };
         edit(&mut change);
+        change.awaits_handover = change.needs_handover(&id);
+        let (awaits_handover, was_requested) = (change.awaits_handover, current.handover_requested.0);
         change.complete_reassignment();
         change.update_elr();
         change.update_directories();
@@ -78,7 +88,11 @@ impl Draft {
         if is_changed {
             self.push(PartitionChangeRecord { topic_id: id.topic_id, partition_id: id.partition, ..record });
         }
-        is_changed
+        let must_request = awaits_handover && (is_changed || !was_requested);
+        if must_request {
+            self.request_handover(id);
+        }
+        is_changed || must_request
     }
 
     /// Changes every partition that is `selected`.
@@ -151,11 +165,32 @@ impl PartitionChange<'_> {
         self.uses_elr() && self.target.isr.len() < self.draft.min_isr(self.topic).min(self.target.replicas.len())
     }
 
+    fn prefers_first_replica(&self) -> bool {
+        self.election == Election::Preferred || self.current.handover_requested.0
+    }
+
+    /// Whether the change would replace a leader that could go on. See [`super::handover`].
+    fn needs_handover(&self, id: &TopicIdPartition) -> bool {
+        let leader = self.current.leader;
+        let may_be_replaced = self.prefers_first_replica()
+            || self.target.removing_replicas.contains(&leader)
+            || self.draft.differing_logs.contains(leader, id);
+        if !may_be_replaced || self.is_leader_ready || !hands_over(self.draft.image(), leader) {
+            return false;
+        }
+        let mut trial = self.clone();
+        trial.update_directories();
+        let could_go_on = trial.target.isr.contains(&leader) && trial.can_lead(leader);
+        trial.complete_reassignment();
+        trial.update_directories();
+        could_go_on && trial.clean_leader(id) != Some(leader)
+    }
+
     /// A reassignment ends when the added replicas are in sync. One that lowers the replication factor waits for all
     /// that remain, so that it does not drop the good copies.
     fn complete_reassignment(&mut self) {
         let target = &mut self.target;
-        if !target.is_reassigning() {
+        if !target.is_reassigning() || (self.awaits_handover && target.removing_replicas.contains(&target.leader)) {
             return;
         }
         let (adding, removing) = (&target.adding_replicas, &target.removing_replicas);
@@ -217,12 +252,15 @@ impl PartitionChange<'_> {
     }
 
     fn clean_leader(&self, partition: &TopicIdPartition) -> Option<BrokerId> {
+        if self.awaits_handover {
+            return Some(self.current.leader);
+        }
         let target = &self.target;
         // A repaired replica joins the ISR before it reports its directory again, and can be left alone there.
         let is_stranded =
             |id: &BrokerId| self.current.leader == BrokerId::NONE && target.directory_of(*id) == Uuid::LOST;
         let complete = if target.isr.iter().all(is_stranded) { &target.elr } else { &target.isr };
-        let preferred = target.replicas.first().filter(|_| self.election == Election::Preferred);
+        let preferred = target.replicas.first().filter(|_| self.prefers_first_replica());
         let candidates = preferred.into_iter().chain([&self.current.leader]).chain(&target.replicas);
         let is_marked = self.current.leader == BrokerId::NONE && target.recovery == LeaderRecoveryState::Recovering;
         let is_in_doubt = |id: &BrokerId| is_marked && target.isr.contains(id) && self.reports_log_end(*id);
@@ -303,6 +341,10 @@ impl PartitionChange<'_> {
             last_known_elr: changed(&current.last_known_elr, &target.last_known_elr),
             ..Default::default()
         };
+        // Also without an election the partition epoch has to rise, or a delayed copy of the leader's answer would count.
+        if self.is_leader_ready {
+            record.isr = Some(to_wire(&target.isr));
+        }
         if target.leader != current.leader
             || !contains_all(&target.replicas, &current.replicas)
             || (version < METADATA_VERSION_SHRINK_KEEPS_EPOCH && !contains_all(&target.isr, &current.isr))

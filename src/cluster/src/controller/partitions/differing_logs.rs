@@ -12,6 +12,10 @@ use std::sync::Arc;
 pub struct DifferingLogs(BTreeMap<BrokerId, Arc<BTreeSet<TopicIdPartition>>>);
 
 impl DifferingLogs {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn contains(&self, broker: BrokerId, id: &TopicIdPartition) -> bool {
         self.0.get(&broker).is_some_and(|logs| logs.contains(id))
     }

@@ -108,8 +108,29 @@ fn elect_leader(
     let id = TopicIdPartition { topic_id: topic.id, partition: index };
     let best_log = if election == Election::Unclean { best_log(id) } else { None };
     draft.change_partition(id, |change| (change.election, change.best_log) = (election, best_log));
-    if draft.image().partition(&id).is_some_and(|partition| !is_needed(partition, election)) {
+    outcome(draft.image().partition(&id).map(|it| &**it), election)
+}
+
+/// Updates the results that waited for a handover. True while any still does.
+pub fn await_handovers(image: &MetadataImage, response: &mut ElectLeadersResponse) -> bool {
+    let is_waiting = |result: &PartitionResult| result.error_code == ErrorCode::RequestTimedOut.code();
+    let mut is_any_waiting = false;
+    for results in &mut response.replica_election_results {
+        for waiting in results.partition_result.iter_mut().filter(|it| is_waiting(it)) {
+            let partition = image.topic_by_name(&results.topic).and_then(|topic| topic.partition(waiting.partition_id));
+            *waiting = result(waiting.partition_id, outcome(partition.map(|it| &**it), Election::Preferred).err());
+            is_any_waiting |= is_waiting(waiting);
+        }
+    }
+    is_any_waiting
+}
+
+fn outcome(partition: Option<&PartitionRegistration>, election: Election) -> Result<(), Refusal> {
+    if partition.is_some_and(|partition| !is_needed(partition, election)) {
         Ok(())
+    } else if partition.is_some_and(|partition| partition.handover_requested.0) {
+        let text = "The leader hands over as soon as its in-sync followers have all records that it has acknowledged.";
+        Err(Refusal::new(ErrorCode::RequestTimedOut, text))
     } else if election == Election::Preferred {
         Err(Refusal::new(ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available."))
     } else {

@@ -6,6 +6,7 @@ pub mod change;
 pub mod differing_logs;
 pub mod directories;
 pub mod elections;
+pub mod handover;
 pub mod reassignment;
 
 use corelog_base::BrokerId;

@@ -25,11 +25,12 @@ impl Cluster {
         let topics = vec![TopicData { topic_id: self.topic_id(), partitions: vec![proposal], ..Default::default() }];
         let broker_id = self.partition().leader.0;
         let request = AlterPartitionRequest { broker_id, broker_epoch: self.epoch(broker_id), topics };
-        let response = self.change(|image, node| alter_partition(image, &request, node)).unwrap();
+        let differing_logs = self.controller.differing_logs.clone();
+        let response = self.change(|image, node| alter_partition(image, &request, node, &differing_logs)).unwrap();
         ErrorCode::from_wire(response.topics[0].partitions[0].error_code)
     }
 
-    fn reassign(&mut self, replicas: Option<&[i32]>) -> i16 {
+    pub fn reassign(&mut self, replicas: Option<&[i32]>) -> i16 {
         use corelog_protocol::messages::alter_partition_reassignments_request::*;
         let partitions = vec![ReassignablePartition { partition_index: 0, replicas: replicas.map(Vec::from) }];
         let topics = vec![ReassignableTopic { name: "t".into(), partitions }];

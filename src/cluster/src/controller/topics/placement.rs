@@ -79,6 +79,7 @@ impl<'a> Placer<'a> {
             leader_epoch: LeaderEpoch(0),
             partition_epoch: PartitionEpoch(0),
             clean_since: CleanSince(LeaderEpoch(0)),
+            handover_requested: Default::default(),
         })
     }
 

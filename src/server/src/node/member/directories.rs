@@ -32,7 +32,7 @@ struct Assignment {
     replica: TopicIdPartition,
     /// The replica only offers to go offline. The controller declines if no other can lead.
     can_serve: bool,
-    /// It leads, and only its disk is at fault.
+    /// It leads, and could go on.
     needs_handover: bool,
 }
 
@@ -105,7 +105,7 @@ fn unreported_assignment(member: &Member, image: &MetadataImage, id: TopicIdPart
     let fault = shared.replica_faults.get(&id);
     if standing.must_be_offline(fault, actual.is_none_or(|dir| !member.unwritable_dirs.borrow().contains(&dir))) {
         let can_serve = !fault.is_some_and(ReplicaFault::prevents_serving);
-        let needs_handover = can_serve && partition.leader == node && fault != Some(ReplicaFault::Damaged);
+        let needs_handover = can_serve && partition.leader == node;
         let assignment = Assignment { directory: Uuid::LOST, replica: id, can_serve, needs_handover };
         return (recorded != Uuid::LOST || standing.must_leave_isr(fault)).then_some(assignment);
     }

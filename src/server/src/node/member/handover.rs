@@ -1,4 +1,4 @@
-//! Readies the leaders on a full or stalled disk to give way.
+//! Readies the leaders that are damaged, or on a full or stalled disk, to give way.
 //!
 //! Invariant: such a leader offers to go offline only while all in-sync followers have every record that it has acknowledged.
 //! A follower that is stuck leaves the ISR after `replica.lag.time.max.ms`. If none is left the leader stays, as in Kafka.
@@ -34,5 +34,5 @@ pub async fn begin(shard: &Rc<Shard>, leaders: impl Iterator<Item = TopicIdParti
 
 fn begin_one(owner: &Shard, id: &TopicIdPartition, until: Instant) -> bool {
     // A log that is not open here has acknowledged nothing, unless it is moving to another core.
-    owner.partition(id).map_or_else(|| !owner.placement.has_moved_away(owner, id), |it| it.begin_handover(until))
+    owner.partition(id).map_or_else(|| !owner.placement.has_moved_away(owner, id), |it| it.offer_to_go_offline(until))
 }

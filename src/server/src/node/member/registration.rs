@@ -5,7 +5,7 @@ use crate::shard::SharedServices;
 use corelog_base::ErrorCode;
 use corelog_config::SecurityProtocol;
 use corelog_metadata::features::{
-    CRASH_DETECTION, LOG_END_REPORTS, METADATA_VERSION_DIRECTORIES, REGISTERED, REMOTE_GENERATION,
+    CRASH_DETECTION, LEADER_HANDOVER, LOG_END_REPORTS, METADATA_VERSION_DIRECTORIES, REGISTERED, REMOTE_GENERATION,
 };
 use corelog_metadata::{BrokerEndpoint, MetadataImage};
 use corelog_protocol::messages::BrokerRegistrationRequest;
@@ -27,6 +27,7 @@ pub fn request(shared: &SharedServices, previous_broker_epoch: i64, is_restartin
     });
     let reports = Feature { name: LOG_END_REPORTS.into(), min_supported_version: 0, max_supported_version: 1 };
     let crashes = (!is_restarting).then(|| Feature { name: CRASH_DETECTION.into(), ..reports.clone() });
+    let handover = Feature { name: LEADER_HANDOVER.into(), ..reports.clone() };
     let level =
         shared.remote_logs.get().and_then(|logs| i16::try_from(logs.ownership.generation()?).ok()?.checked_add(1));
     let generation = level.map(|max| Feature {
@@ -39,7 +40,7 @@ pub fn request(shared: &SharedServices, previous_broker_epoch: i64, is_restartin
         cluster_id: (&*shared.identity.cluster_id).into(),
         incarnation_id: start.incarnation_id,
         listeners: start.endpoints.iter().map(listener).collect(),
-        features: features.chain([reports]).chain(crashes).chain(generation).collect(),
+        features: features.chain([reports, handover]).chain(crashes).chain(generation).collect(),
         rack: start.rack.map(Into::into),
         is_migrating_zk_broker: false,
         // Failed ones too: heartbeats report them, and only that moves their leaders.
@@ -58,6 +59,7 @@ pub fn is_outdated(shared: &SharedServices, image: &MetadataImage, is_restarting
     });
     !has_features
         || !known.reports_log_ends()
+        || !known.hands_over()
         || known.detects_crashes() == is_restarting
         || known.rack.as_deref() != start.rack.as_deref()
         || known.endpoints.len() != start.endpoints.len()

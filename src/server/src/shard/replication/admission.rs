@@ -7,10 +7,29 @@ use crate::shard::Shard;
 use corelog_base::{ErrorCode, Instant, TopicIdPartition};
 use corelog_cluster::replication::FirstBatch;
 use corelog_record::BatchHeader;
+use corelog_ring::runtime;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 /// Followers are heard at least so often within `broker.session.timeout.ms` while the session is in doubt.
 pub(super) const REFRESHES_PER_SESSION: u32 = 8;
+const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// [`refusal`] for a queued batch. It first waits while a handover holds the partition's appends.
+pub(in crate::shard) async fn refusal_after_handover(
+    shard: &Shard,
+    partition: &Partition,
+    header: Option<BatchHeader>,
+) -> Option<Appending> {
+    while partition.holds_appends(shard.now().mono) {
+        // A replica that a reassignment removes never learns of its successor.
+        if shard.partition(&partition.id).is_none() {
+            return Some(Appending::failed(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower)));
+        }
+        runtime::sleep(HANDOVER_POLL_INTERVAL).await;
+    }
+    refusal(shard, partition, header, shard.now().mono)
+}
 
 /// The error for a client's batch that has to be refused. `header` is that of the batch.
 pub(in crate::shard) fn refusal(

@@ -50,7 +50,7 @@ impl IsrChanges {
                 topic = %name.topic, partition = %name,
                 "ISR shrunk from {from:?} to {to:?}: not caught up within replica.lag.time.max.ms"
             );
-        } else if error == ErrorCode::None {
+        } else if error == ErrorCode::None && change.members.len() > from.len() {
             stats.isr_expands.update(|n| n + 1);
             tracing::info!(topic = %name.topic, partition = %name, "ISR expanded from {from:?} to {to:?}");
         }

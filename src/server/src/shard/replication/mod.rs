@@ -111,7 +111,11 @@ impl Replication {
         let (led, unclean) = (partition.leads(), registration.recovery == LeaderRecoveryState::Recovering);
         let node = shard.shared.identity.node_id;
         self.under_replicated.borrow_mut().update(partition.id, &registration, node);
-        partition.apply(registration, node, shard.now().mono);
+        let (is_asked_to_hand_over, now) = (registration.handover_requested.0, shard.now().mono);
+        partition.apply(registration, node, now);
+        if is_asked_to_hand_over && partition.update_isr(|isr| isr.propose_handover(now)) == Some(true) {
+            self.isr_changes.submit(partition.id);
+        }
         self.resume_if_waiting(shard, partition);
         if led.is_none() {
             self.note_elected(shard, partition, unclean);

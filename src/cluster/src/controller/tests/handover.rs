@@ -1,0 +1,73 @@
+//! A leader that could go on is replaced only after its answer.
+
+use super::quorum::{Cluster, registration};
+use super::*;
+use corelog_metadata::features::{LEADER_HANDOVER, METADATA_VERSION_DEFAULT};
+use corelog_protocol::messages::ElectLeadersRequest;
+use corelog_protocol::messages::broker_registration_request::Feature;
+use corelog_protocol::messages::extended::broker_heartbeat_request::DifferingLog;
+
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::new(4, METADATA_VERSION_DEFAULT);
+    let mut request = registration(1, 1);
+    request.features.push(Feature { name: LEADER_HANDOVER.into(), ..Feature::default() });
+    cluster.register(&request).unwrap();
+    cluster
+}
+
+fn leader_and_request(cluster: &Cluster) -> (i32, bool) {
+    (cluster.partition().leader.0, cluster.partition().handover_requested.0)
+}
+
+fn report_damage(cluster: &mut Cluster) {
+    let log = DifferingLog { topic_id: cluster.topic_id(), partition_index: 0 };
+    cluster.beat(1, |it| it.differing_logs = vec![log]);
+}
+
+#[test]
+fn a_preferred_election_outlasts_other_changes_and_ends_with_the_answer() {
+    let mut cluster = cluster();
+    cluster.reassign(Some(&[2, 1, 3]));
+    assert_eq!(leader_and_request(&cluster), (1, false));
+    let request = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
+    let mut response = cluster.decide(|it, image, now| it.elect_leaders(image, &request, now));
+    assert_eq!(cluster.propose(&[1, 2], |_| {}), ErrorCode::None);
+    assert!(await_handovers(cluster.node.image(), &mut response));
+    assert_eq!(cluster.propose(&[1, 2], |_| {}), ErrorCode::NewLeaderElected);
+    assert!(!await_handovers(cluster.node.image(), &mut response));
+    assert_eq!(response.replica_election_results[0].partition_result[0].error_code, 0);
+    assert_eq!(leader_and_request(&cluster), (2, false));
+}
+
+#[test]
+fn a_reassignment_removes_the_leader_after_its_answer_or_its_shutdown() {
+    for answers in [true, false] {
+        let mut cluster = cluster();
+        cluster.reassign(Some(&[4, 2, 3]));
+        assert_eq!(cluster.propose(&[1, 2, 3, 4], |_| {}), ErrorCode::None);
+        assert_eq!(leader_and_request(&cluster), (1, true));
+        let asked_in = cluster.partition().partition_epoch.0;
+        cluster.pass(10, &[1, 2, 3, 4]);
+        assert_eq!(cluster.partition().partition_epoch.0, asked_in + 1, "the request is repeated once");
+        if answers {
+            cluster.propose(&[1, 2, 3, 4], |_| {});
+        } else {
+            cluster.beat(1, |it| it.want_shut_down = true);
+        }
+        assert_eq!((&*cluster.state(), cluster.partition().is_reassigning()), ("4 [2, 3, 4] []", false));
+    }
+}
+
+#[test]
+fn an_answer_that_was_no_longer_needed_does_not_count_for_the_next_request() {
+    let mut cluster = cluster();
+    report_damage(&mut cluster);
+    assert_eq!(leader_and_request(&cluster), (1, true));
+    let asked_in = cluster.partition().partition_epoch.0;
+    cluster.beat(1, |_| {});
+    assert_eq!(cluster.propose(&[1, 2, 3], |_| {}), ErrorCode::None);
+    assert_eq!(leader_and_request(&cluster), (1, false));
+    report_damage(&mut cluster);
+    assert_eq!(cluster.propose(&[1, 2, 3], |it| it.partition_epoch = asked_in), ErrorCode::InvalidUpdateVersion);
+    assert_eq!(cluster.propose(&[1, 2, 3], |_| {}), ErrorCode::NewLeaderElected);
+}

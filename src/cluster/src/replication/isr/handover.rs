@@ -1,0 +1,114 @@
+//! How a leader that could go on gives way without losing a record that it has acknowledged with acks=1.
+//!
+//! Invariant: from its answer to the controller's request until it knows the outcome, every in-sync follower has all such records.
+//! An offer to go offline carries no partition epoch, so there this holds only for a time.
+
+use super::{Isr, UNKNOWN_OFFSET};
+use corelog_base::{Instant, Offset};
+use std::time::Duration;
+
+/// Appends wait at most so long for the followers, and as long again for the election.
+const HOLD_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    None,
+    Requested,
+    Answered,
+}
+
+#[derive(Debug)]
+pub(super) struct Handover {
+    stage: Stage,
+    /// The end of the last batch with acks=1.
+    leader_acks_end: Offset,
+    holds_appends_until: Instant,
+    /// After an offer to go offline, batches with acks=1 are refused until this time.
+    offer_expires_at: Instant,
+}
+
+impl Default for Handover {
+    fn default() -> Self {
+        Self {
+            stage: Stage::None,
+            leader_acks_end: UNKNOWN_OFFSET,
+            holds_appends_until: Instant(0),
+            offer_expires_at: Instant(0),
+        }
+    }
+}
+
+impl Handover {
+    pub fn end(&mut self) {
+        (self.stage, self.holds_appends_until) = (Stage::None, Instant(0));
+    }
+
+    pub fn log_rolled_back(&mut self, log_end: Offset) {
+        self.leader_acks_end = self.leader_acks_end.min(log_end);
+    }
+}
+
+impl Isr {
+    /// A batch that ends at `end` is acknowledged without waiting for followers.
+    #[inline]
+    pub fn note_leader_ack(&mut self, end: Offset) {
+        self.handover.leader_acks_end = self.handover.leader_acks_end.max(end);
+    }
+
+    pub(super) fn begin_handover(&mut self, now: Instant) {
+        if self.handover.stage != Stage::None {
+            return;
+        }
+        self.handover.stage = Stage::Requested;
+        // Producers would wait in vain for a follower that is far behind.
+        let mut in_sync = self.followers.iter().filter(|it| self.committed.contains(&it.id));
+        if in_sync.all(|it| it.log_end >= self.handover.leader_acks_end || now.since(it.caught_up_at) <= HOLD_MAX) {
+            self.handover.holds_appends_until = now.plus(HOLD_MAX);
+        }
+    }
+
+    /// Answers the controller's request with an unchanged ISR, once that is safe. True if it did.
+    #[inline]
+    pub fn propose_handover(&mut self, now: Instant) -> bool {
+        let is_due = self.handover.stage == Stage::Requested
+            && self.proposed.is_none()
+            && self.is_replicated(self.handover.leader_acks_end);
+        if is_due {
+            (self.handover.stage, self.handover.holds_appends_until) = (Stage::Answered, now.plus(HOLD_MAX));
+            self.propose(self.committed.clone());
+        }
+        is_due
+    }
+
+    /// Whether a producer's batch has to wait before it is appended.
+    #[inline]
+    pub fn holds_appends(&self, now: Instant) -> bool {
+        now < self.handover.holds_appends_until
+    }
+
+    /// Up to where batches with acks=1 may be acknowledged. While another replica may be elected, they wait for the followers.
+    #[inline]
+    pub fn acknowledgeable_offset(&self, written: Offset) -> Offset {
+        if self.handover.stage == Stage::Answered { self.replicated_offset(written) } else { written }
+    }
+
+    /// True if every in-sync follower has all acknowledged records. [`Self::has_offered_to_go_offline`] then holds up to `until`.
+    /// Batches from `written` on are not acknowledged yet.
+    pub fn offer_to_go_offline(&mut self, written: Offset, until: Instant) -> bool {
+        let is_safe = self.is_replicated(self.handover.leader_acks_end.min(written));
+        if is_safe {
+            self.handover.offer_expires_at = until;
+        }
+        is_safe
+    }
+
+    /// Whether to refuse a batch with acks=1. A leader that is left alone in the ISR stays.
+    #[inline]
+    pub fn has_offered_to_go_offline(&self, now: Instant) -> bool {
+        now < self.handover.offer_expires_at && self.committed.len() > 1
+    }
+
+    fn is_replicated(&self, end: Offset) -> bool {
+        self.replicated_offset(end) >= end
+    }
+}
