@@ -452,13 +452,15 @@ def test_the_wait_of_readers_also_ends_for_a_segment_that_vanished_under_the_lea
     wait_for_repair(cluster.start(), "t")
 
 
-def test_the_wait_of_consumers_also_ends_for_a_torn_segment(make_cluster):
+@pytest.mark.parametrize("is_running", [False, True], ids=["stopped", "running"])
+def test_the_wait_of_consumers_also_ends_for_a_torn_segment(make_cluster, is_running):
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_repair_reader_wait_ms=0).start()
     segments = with_segments(cluster, "t", replicas=[1, 2])
     cluster[2].stop()
-    cluster[1].stop()
+    cluster[1].restart() if is_running else cluster[1].stop()
     DAMAGE["short-segment"](segments)
-    cluster[1].start()
+    if not is_running:
+        cluster[1].start()
     assert read(cluster, "t") == RECORDS[:3] + RECORDS[4:]
     wait_for_repair(cluster.start(), "t")
 

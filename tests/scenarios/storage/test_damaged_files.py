@@ -164,6 +164,16 @@ def test_readers_pass_a_closed_segment_that_ends_inside_a_batch(make_broker):
     assert list(read(node, "t")) == [0, 2, 3] and warnings(broker) == [("t-0", "records_lost")]
 
 
+def test_readers_pass_a_segment_that_is_cut_while_it_is_open(make_broker):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    short = with_segments(node, "t")[0]
+    node.ask(1, 12, Topics=[{"Topic": "t", "Partitions": [{"Partition": 0, "FetchOffset": 0, "PartitionMaxBytes": 1000}]}])
+    os.truncate(short, 100_000)
+    # The first response ends early, with its connection.
+    assert run(kcat(broker, "-C", "-t", "t", "-e", "-E", "-f", "%o ")).out.split() == ["1", "2", "3"]
+    assert warnings(broker) == [("t-0", "records_lost")]
+
+
 def test_a_log_that_cannot_be_opened_is_reported(make_broker):
     node = Standalone(broker := make_broker(**ADMIN).start())
     with_segments(node, "t")

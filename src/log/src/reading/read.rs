@@ -97,6 +97,16 @@ impl SegmentView {
         Ok(file)
     }
 
+    /// Takes the length of a file that was cut while the log was open. True if it was.
+    async fn shrink_to_file(&mut self) -> io::Result<bool> {
+        if self.size == 0 || !self.file().await?.has_failed_a_read() {
+            return Ok(false);
+        }
+        let (file, known) = (self.file().await?, self.size);
+        self.size = file.disk().run_lookup(move || file.len()).await?.min(known.into()) as u32;
+        Ok(self.size < known)
+    }
+
     /// Where to begin searching for `offset`: `tail` is what the index's part in memory says.
     pub(crate) async fn floor(&mut self, offset: Offset, tail: Option<OffsetEntry>) -> io::Result<u32> {
         if let Some(entry) = tail {
@@ -237,7 +247,7 @@ impl Log {
         let limit = self.limit_in(segment, index, upto);
         if let (Some(position), Some((limit, next)), Some(file)) = (position, limit, &segment.file) {
             let available = limit.saturating_sub(position);
-            if available > 0 && available <= max_bytes {
+            if available > 0 && available <= max_bytes && !file.has_failed_a_read() {
                 let range = FileRange::new(file.clone(), u64::from(position), available);
                 let mut plan = ReadPlan::empty(from);
                 (plan.range, plan.segment, plan.next_offset) = (Some(range), segment.base, Some(next));
@@ -371,6 +381,9 @@ impl ReadLookup {
         for (i, mut view) in segments.into_iter().enumerate() {
             if let Some(first) = self.first.filter(|_| !self.skips_torn_end) {
                 return self.plan(view, first, true).await;
+            }
+            if i < skippable && view.shrink_to_file().await? {
+                (self.position, self.limit, self.from_tail, self.upto_tail) = (None, None, None, None);
             }
             // Compaction may have taken everything from `from` on out of its segment: the next one answers then.
             let start = match self.position {

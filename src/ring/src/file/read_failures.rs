@@ -4,6 +4,7 @@
 use crate::file::File;
 use crate::file_identity::FileIdentity;
 use std::collections::VecDeque;
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -45,6 +46,13 @@ impl File {
         if let Some(identity) = self.identity() {
             self.device().read_failures.add(identity);
         }
+    }
+
+    /// Records that the file ended inside a range that a response had promised, and returns the error for that.
+    #[cold]
+    pub fn too_short(&self) -> io::Error {
+        self.record_read_failure();
+        io::ErrorKind::UnexpectedEof.into()
     }
 
     /// Counts a file with fewer than `len` bytes as failed, before a response promises them. Blocking.

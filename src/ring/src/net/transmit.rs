@@ -113,7 +113,7 @@ impl<'a> FileChunks<'a> {
         };
         let bytes = read.map_err(|e| unreadable(file, &e))?;
         if bytes.is_empty() {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(file.too_short());
         }
         self.position += bytes.len() as u64;
         self.left -= bytes.len() as u64;
@@ -144,7 +144,7 @@ impl Stream {
             let read = file.read_into(room, position, chunk, ColdBytes::PassThrough).await;
             let buffer = read.map_err(|e| unreadable(file, &e))?;
             if buffer.len() < chunk {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+                return Err(file.too_short());
             }
             left -= chunk as u64;
             position += chunk as u64;
@@ -162,7 +162,7 @@ impl Stream {
                 let read = ahead::read(file, position, chunk, left > chunk as u64).await;
                 let bytes = read.map_err(|e| unreadable(file, &e))?;
                 if bytes.is_empty() {
-                    return Err(io::ErrorKind::UnexpectedEof.into());
+                    return Err(file.too_short());
                 }
                 position += bytes.len() as u64;
                 left -= bytes.len() as u64;
@@ -173,7 +173,7 @@ impl Stream {
                 return Box::pin(self.read_and_send(file, position, left)).await;
             };
             match sent {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(0) => return Err(file.too_short()),
                 Ok(sent) => {
                     position += sent as u64;
                     left -= sent as u64;
@@ -228,7 +228,7 @@ impl Stream {
                 in_pipe => in_pipe.map_err(|e| unreadable(file, &e))?,
             };
             if in_pipe == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+                return Err(file.too_short());
             }
             position += in_pipe as u64;
             left -= in_pipe as u64;

@@ -185,7 +185,7 @@ fn join(parts: Vec<Part>) -> io::Result<Bytes> {
                 let start = body.len();
                 body.resize(start + len as usize, 0);
                 if file.read_at(&mut body[start..], position)? < len as usize {
-                    return Err(io::ErrorKind::UnexpectedEof.into());
+                    return Err(file.too_short());
                 }
             }
         }

@@ -128,11 +128,10 @@ async fn read(parts: Vec<Part>) -> io::Result<Bytes> {
         let len = part.len();
         let bytes = match part {
             Part::Bytes(bytes) => bytes,
-            Part::File { file, position, .. } => file.read(position, len).await?,
+            Part::File { file, position, .. } => {
+                Some(file.read(position, len).await?).filter(|it| it.len() >= len).ok_or_else(|| file.too_short())?
+            }
         };
-        if bytes.len() < len {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
         body.extend_from_slice(&bytes);
     }
     Ok(body.into())
