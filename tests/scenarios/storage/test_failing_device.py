@@ -229,3 +229,15 @@ def test_a_segment_that_failed_a_read_is_remembered_when_its_file_is_reopened(un
     # The first fetch of each closes the connection, unless the kernel has reclaimed the segment's first pages too.
     assert answers[2:] == [{0: (56, False)}] * 4, answers
     disk.heal()
+
+
+@pytest.mark.parametrize("disk", [("ext4", "sync")], ids=named, indirect=True)
+def test_a_stop_whose_sync_fails_exits_with_1(disk, make_broker):
+    start_on_both(broker := make_broker(), disk)
+    create(broker, TOPICS, PARTITIONS)
+    writer = Writer(broker)
+    assert all(writer.write("parity", partition) for partition in range(PARTITIONS))
+    writer.producer.close()
+    disk.fail()
+    broker.process.terminate()
+    assert broker.process.wait(60) == 1 and f"cannot sync {disk.path}" in broker.tail(), broker.tail()

@@ -14,7 +14,7 @@ use corelog_base::{Offset, TopicPartition, Uuid};
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties, MetaPropertiesError};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::runtime::Disk;
-use corelog_ring::{copy, fs};
+use corelog_ring::{copy, errno, fs};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -90,6 +90,7 @@ pub struct LogDir {
     cordoned: AtomicBool,
     /// A log in it was not closed cleanly.
     unclean: AtomicBool,
+    has_failed_final_sync: AtomicBool,
     lock: fs::Lock,
 }
 
@@ -180,6 +181,7 @@ impl LogDir {
             writing: Mutex::default(),
             cordoned: AtomicBool::new(false),
             unclean: AtomicBool::new(false),
+            has_failed_final_sync: AtomicBool::new(false),
             lock,
         })
     }
@@ -228,6 +230,16 @@ impl LogDir {
     /// although the device works again.
     pub fn is_left_unclean(&self) -> bool {
         self.unclean.load(Ordering::Relaxed) || self.health.has_failed()
+    }
+
+    /// A sync of the stop has failed. The kernel reports that once, so a later sync that succeeds proves nothing.
+    pub fn note_failed_final_sync(&self, error: &io::Error) {
+        self.leave_unclean();
+        self.has_failed_final_sync.fetch_or(errno::is_of_disk(error) && !self.health.has_failed(), Ordering::Relaxed);
+    }
+
+    pub fn has_failed_final_sync(&self) -> bool {
+        self.has_failed_final_sync.load(Ordering::Relaxed)
     }
 
     /// Makes everything in the directory (and on its file system) durable. Blocking.

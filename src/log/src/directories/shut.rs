@@ -37,7 +37,7 @@ impl LogDirs {
                         dir = %dir.path().display(), error = %e,
                         "cannot flush the closed logs; the next start recovers them"
                     );
-                    dir.leave_unclean();
+                    dir.note_failed_final_sync(&e);
                 }
             }
         });

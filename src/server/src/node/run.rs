@@ -252,6 +252,10 @@ async fn first_core(shard: Rc<Shard>, signals: Signals, startup: Startup) -> Res
         None => (standalone::run(&shard, startup).await, None),
     };
     signal.cancel().await;
+    let unsynced = shard.shared.log_dirs.dirs().iter().find(|dir| dir.has_failed_final_sync());
+    if let (Ending::Asked, Some(dir)) = (&ending, unsynced) {
+        return Err(Failure(format!("cannot sync {}: its latest records may be lost", dir.path().display())));
+    }
     let incarnation_id = shard.shared.identity.incarnation_id;
     stopped(ending, epoch.map(|broker_epoch| Session { incarnation_id, broker_epoch }))
 }

@@ -77,12 +77,13 @@ fn finish_dirs(dirs: &LogDirs, clean: Option<i64>) -> Vec<String> {
     for dir in working.into_iter().chain(hung) {
         // Logs that were not closed were not flushed either, and a power cut after the stop would take their records.
         let synced = if dir.is_left_unclean() && !dir.health().has_failed() { dir.sync_file_system() } else { Ok(()) };
-        let finished = synced.and_then(|()| dir.write_checkpoints()).and_then(|()| {
-            match clean.filter(|_| !dir.is_left_unclean()) {
+        let finished = synced
+            .inspect_err(|e| dir.note_failed_final_sync(e))
+            .and_then(|()| dir.write_checkpoints())
+            .and_then(|()| match clean.filter(|_| !dir.is_left_unclean()) {
                 Some(epoch) => dir.write_clean_shutdown(epoch).map(|()| true),
                 None => Ok(dir.has_clean_shutdown()),
-            }
-        });
+            });
         let path = dir.path().display();
         match finished {
             Ok(true) => {}
