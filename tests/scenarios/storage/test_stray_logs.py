@@ -148,6 +148,32 @@ def test_a_replica_catches_up_although_its_disk_has_no_room_beside_the_stray_log
     assert metric(cluster[1], "corelog_log_removed_bytes_total", reason={"damage": "copied", "truncation": "unclean_election"}[cause]) > 0
 
 
+@pytest.mark.loop_mount
+def test_a_full_disk_loses_only_as_many_truncated_logs_as_it_needs(make_disk, make_cluster):
+    cluster, disk, topics = make_cluster(NODE, NODE, controllers=[NODE]), make_disk(32), ("a", "b")
+    cluster[1].log_dirs = [(data := disk.path / "data")]
+    cluster[1].configure(metadata_log_dir=cluster[1].directory / "metadata")
+    cluster.start().create_topic("single", [[1]])
+    for topic in topics:
+        cluster.create_topic(topic, [[1, 2]], segment_bytes=1 << 20, unclean_leader_election_enable="true")
+        assert cluster.produce(topic, [b"on both"]) == 0
+    cluster[2].stop()
+    for topic in topics:
+        cluster.wait_for_isr(topic, [1])
+        assert not any(cluster.produce(topic, [bytes(900_000)]) for _ in range(8))
+    cluster[1].kill()
+    cluster[2].start()
+    for topic in topics:
+        cluster.wait_for_leader(topic, 2)
+    cluster[1].start()
+    for topic in topics:
+        cluster.wait_for_isr(topic)
+    disk.fill()
+    wait_for(lambda: cluster.produce("single", [bytes(900_000)]) != 0, "the disk is full", 30)
+    wait_for(lambda: cluster.produce("single", [b"later"]) == 0, "the disk has room", 60)
+    assert len(list(data.glob("*-stray"))) == 1
+
+
 @pytest.mark.parametrize("cause", ["truncation", "reassignment"])
 def test_acknowledged_records_that_an_unclean_election_drops_stay_in_a_stray_log(make_cluster, cause):
     # The old leader then does not know that its last records are committed.

@@ -230,7 +230,7 @@ impl SegmentRepair {
     /// The free bytes that the disk lacks for `growth` bytes that the old segment did not have. A little always fits.
     pub fn missing_room_to_grow(&self, growth: u64) -> io::Result<u64> {
         let (free, total) = fs::free_and_total_bytes(&self.dir)?;
-        let reserve = RESERVE_BYTES_MAX.min(total / 10);
+        let reserve = reserve_bytes(total);
         // The copied bytes become free again with the old segment.
         Ok(if growth < reserve / 100 { 0 } else { reserve.saturating_sub(free + self.copied) })
     }
@@ -442,6 +442,11 @@ impl SegmentRepair {
         self.lost_aborts = None;
         remove_cleaned(&self.dir, self.output.take().map_or(self.segment.base, |(_, base)| base))
     }
+}
+
+/// With fewer free bytes than these, a disk of `total` bytes is short of room.
+pub fn reserve_bytes(total: u64) -> u64 {
+    RESERVE_BYTES_MAX.min(total / 10)
 }
 
 /// Whether `records` begin with a whole batch that has the right checksum.

@@ -6,6 +6,7 @@ use crate::shard::{CONTROLLER, Shard};
 use corelog_base::local::Event;
 use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
 use corelog_log::directories::dirs::LogDirs;
+use corelog_log::recovery::repair::reserve_bytes;
 use corelog_log::removal::Cause;
 use corelog_log::removal::comparison::{Compared, ComparedLog, Comparison, delete_copied_segment};
 use corelog_log::removal::stray::StrayLog;
@@ -235,6 +236,12 @@ fn is_full(shard: &Shard, path: &Path) -> bool {
     shard.shared.log_dirs.dirs().iter().any(|dir| path.starts_with(dir.path()) && dir.health().is_full())
 }
 
+/// A directory counts as full for a while after a deletion has made room.
+async fn lacks_room(path: PathBuf) -> bool {
+    let space = Disk::of(&path).run(move || fs::free_and_total_bytes(&path)).await;
+    space.is_ok_and(|(free, total)| free < reserve_bytes(total))
+}
+
 /// Frees a stray log as its replica fetches the same records again. The disk may have no room for both, and then the replica
 /// would never be in sync.
 async fn delete_copied_segments(shard: &Rc<Shard>, stray: &StrayLog) -> Option<()> {
@@ -300,7 +307,8 @@ async fn evidence(
         StrayEvidence { deleted_topic: is_topic_deleted.then_some(topic_id), ..StrayEvidence::default() };
     let image = shard.image();
     evidence.must_make_room = is_full(shard, &stray.path)
-        && image.topic_by_id(&topic_id).is_some_and(|it| shard.topic_config(&image, &it.name).unclean_leader_election);
+        && image.topic_by_id(&topic_id).is_some_and(|it| shard.topic_config(&image, &it.name).unclean_leader_election)
+        && lacks_room(stray.path.clone()).await;
     if stray.cause == Cause::Journal || evidence.reason(stray.cause).is_some() {
         return Some(evidence);
     }
