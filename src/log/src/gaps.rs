@@ -34,6 +34,15 @@ pub struct Compaction {
     pub lost: (Offset, Offset),
 }
 
+impl Compaction {
+    /// Whether this replica may still have records of a transaction whose marker, at `offset` or later, `other` has removed.
+    fn may_need_markers(self, other: Self, offset: Offset) -> bool {
+        other.tombstones_removed_before > offset
+            && (self.finished_before < other.started_before
+                || self.tombstones_removed_before < other.tombstones_removed_before)
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GapHistory {
     /// As in [`Compaction::started_before`], also for batches that came from another replica.
@@ -88,13 +97,20 @@ impl Fill {
         own.tombstones_removed_before > self.offsets.end.max(self.source.finished_before)
     }
 
-    /// Whether these batches could bring back a deleted key or an aborted record. A repair must not take them.
+    /// Whether the source may have removed the marker of a transaction that is open before the hole.
+    pub fn may_lack_marker(&self, own: Compaction) -> bool {
+        self.has_gap && own.may_need_markers(self.source, self.offsets.start)
+    }
+
+    /// Whether these batches could bring back a deleted key, an aborted record, or a transaction that no marker ends. A repair
+    /// must not take them.
     /// `is_filtered` says that the records which the source's later tombstones delete were left out.
     pub fn is_unsafe(&self, own: Compaction, is_filtered: bool) -> bool {
         // Compaction drops a transaction from the index together with its aborted records.
         let end = self.offsets.end;
         let revives_aborted = self.has_transactions && own.started_before > end && self.source.finished_before < end;
-        self.may_add_records && (revives_aborted || (!is_filtered && self.may_revive_keys(own)))
+        let stays_open = self.has_transactions && self.source.may_need_markers(own, end);
+        self.may_add_records && (revives_aborted || stays_open || (!is_filtered && self.may_revive_keys(own)))
     }
 }
 

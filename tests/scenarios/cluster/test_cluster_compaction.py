@@ -313,6 +313,34 @@ def test_a_repair_from_a_replica_that_never_compacted_brings_no_deleted_key_back
     assert set(table(cluster, "t", 2)) == {"first", "second", "third", "churn"}
 
 
+@pytest.mark.parametrize(("damaged", "segment", "warning"), [(1, 0, "repair"), (2, 2, "may_differ")], ids=["records", "marker"])
+def test_a_repair_does_not_silently_leave_a_transaction_without_its_marker(make_cluster, damaged, segment, warning):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], **PROPERTIES).start()
+    cluster.ask(10, 3, Key="any", KeyType=1)
+    cluster.wait_for_isr(TRANSACTIONS)
+    # No two of the large values fit into a segment.
+    cluster.create_topic("t", [[1, 2]], **{**EAGER, "segment_ms": 3_600_000}, segment_bytes=1 << 20)
+    large, producer = "v" * 600_000, TransactionalProducer(cluster, "t")
+    churn = lambda: write(cluster, "t", churn=large)
+    write(cluster, "t", first=large)
+    write(cluster, "t", producer, key="old")
+    write(cluster, "t", second=large)
+    producer.end(commit=True)
+    wait_for(lambda: is_stable(cluster, "t", 0), "the marker is written")
+    write(cluster, "t", third=large)
+    compact_until_expired(cluster, "t", [1, 2], churn)
+    cluster[2].restart(log_cleaner_enable="false")
+    cluster.wait_for_isr("t")
+    write(cluster, "t", producer, key="new")
+    producer.end(commit=True)
+    compact_until(cluster, "t", lambda: all(record.offset != 3 for _, record in stored(cluster[1], "t")), churn)
+    cluster[damaged].stop()
+    (cluster[damaged].partition_dir("t") / f"{segment:020}.log").unlink()
+    cluster.start()
+    wait_for(lambda: ("t-0", warning) in warnings(cluster[damaged]), lambda: f"the warning: {health(cluster[damaged])}", 60)
+    assert b"old" not in values(cluster[1], "t", "key")
+
+
 def test_a_repair_takes_no_deleted_key_from_a_replica_that_missed_its_tombstone(make_cluster):
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_tombstone_hold_max_ms=0, **PROPERTIES).start()
     cluster.create_topic("t", [[1, 2]], **EAGER)

@@ -16,6 +16,7 @@ use crate::format::epochs::Epochs;
 use crate::format::files::{FileKind, if_found, offsets_of};
 use crate::format::intact::IntactBatches;
 use crate::format::snapshot;
+use crate::producers::Producers;
 use crate::reading::walk::place_of;
 use crate::removal::replace::{ClosedSegment, Replacement, remove_cleaned};
 use crate::removal::stray::Remover;
@@ -248,14 +249,26 @@ impl SegmentRepair {
         self.output.as_ref().is_some_and(|(output, _)| output.size() >= self.full_bytes)
     }
 
-    /// Leaves the rest of the last hole, from `end` on, to a segment of its own.
-    pub fn end_at(&mut self, end: Offset, EarlierSegments(earlier): &EarlierSegments) -> io::Result<Placeholder> {
-        let (output, base) = self.output.as_ref().ok_or(io::ErrorKind::NotFound)?;
-        let mut producers = replay_producers(&self.dir, earlier, &offsets_of(&self.dir, FileKind::Snapshot)?, *base)?;
-        let mut scanner = output.scan();
-        while let Some(Ok(batch)) = scanner.next()? {
-            replay_producer(&mut producers, &batch);
+    /// The producers after what the new segment has so far.
+    fn producers(&self, EarlierSegments(earlier): &EarlierSegments) -> io::Result<Producers> {
+        let base = self.output.as_ref().map_or(self.segment.base, |(_, base)| *base);
+        let mut producers = replay_producers(&self.dir, earlier, &offsets_of(&self.dir, FileKind::Snapshot)?, base)?;
+        if let Some(mut scanner) = self.output.as_ref().map(|(output, _)| output.scan()) {
+            while let Some(Ok(batch)) = scanner.next()? {
+                replay_producer(&mut producers, &batch);
+            }
         }
+        Ok(producers)
+    }
+
+    /// Whether the new segment has so far left a transaction open that began before `offset`.
+    pub fn leaves_transaction_open(&self, offset: Offset, earlier: &EarlierSegments) -> io::Result<bool> {
+        Ok(self.producers(earlier)?.iter().any(|(_, it)| it.txn_first_offset.is_some_and(|first| first < offset)))
+    }
+
+    /// Leaves the rest of the last hole, from `end` on, to a segment of its own.
+    pub fn end_at(&mut self, end: Offset, earlier: &EarlierSegments) -> io::Result<Placeholder> {
+        let producers = self.producers(earlier)?;
         // The next segment's transaction index is built from it.
         fs::write_atomic(&FileKind::Snapshot.path(&self.dir, end), &snapshot::encode(&producers))?;
         let created = self.segment.written.created;

@@ -55,6 +55,10 @@ fn a_repair_refuses_a_source_with_deleted_records_and_reports_one_without_tombst
         (compaction(50, 40), compaction(39, 0), false, is_unsafe),
         (compaction(50, 0), compaction(0, 0), false, safe),
         (compaction(50, 0), compaction(0, 0), true, is_unsafe),
+        // The source has records whose transaction marker may be gone here.
+        (compaction(50, 25), compaction(30, 0), true, is_unsafe),
+        (compaction(50, 25), compaction(50, 0), true, is_unsafe),
+        (compaction(50, 20), compaction(30, 0), true, safe),
     ] {
         let fill =
             Fill { offsets: Offset(10)..Offset(20), source, has_gap: true, may_add_records: true, has_transactions };

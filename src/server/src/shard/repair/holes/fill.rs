@@ -37,7 +37,7 @@ impl Repairer {
         // Asking comes first: most rounds that wait for a replica end here.
         let mut next = self.fetch(segment, hole, &wanted, may_be_compacted).await?;
         self.copy_until(segment, Some(hole)).await?;
-        let (mut deleted_keys, mut read_from) = (None, None);
+        let (mut deleted_keys, mut read_from, mut may_lack_marker) = (None, None, false);
         while !wanted.is_empty() {
             let (Source { broker, filling, records, compaction }, is_gap_lost) = next;
             let Filling { offsets, len, lacks_records, has_transactions } = filling.unwrap_or(Filling {
@@ -78,6 +78,7 @@ impl Repairer {
                 return Err(Obstacle::UnsafeSource);
             }
             self.record(&fill, is_gap_lost).await?;
+            may_lack_marker |= fill.may_lack_marker(self.compaction);
             bytes += len;
             lost += if is_gap_lost { offsets.start.since(wanted.start) } else { 0 };
             if len == 0 {
@@ -95,7 +96,21 @@ impl Repairer {
         if lost > 0 {
             locked(segment).leave_unfilled(hole.clone());
         }
+        if may_lack_marker {
+            self.check_transactions(segment, hole).await?;
+        }
         Ok((bytes, lost))
+    }
+
+    /// A transaction without its marker would stop the read_committed consumers of each replica that copies this log.
+    async fn check_transactions(&self, segment: &Segment, hole: &Hole) -> Result<(), Obstacle> {
+        let (partition, start) = (self.partition()?, hole.offsets.start);
+        let earlier = partition.with_log(|log| log.segments_before(&locked(segment)));
+        if self.on(segment, move |segment| segment.leaves_transaction_open(start, &earlier)).await? {
+            partition.update_gaps(|gaps| gaps.may_differ = true).await.map_err(|_| Obstacle::Temporary)?;
+            report_difference(&self.shard, &partition);
+        }
+        Ok(())
     }
 
     /// Whether any replica has batches for `hole`.
