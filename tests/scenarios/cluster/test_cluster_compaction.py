@@ -10,7 +10,7 @@ from harness import paths
 from harness.clients import kcat
 from harness.cluster import CORELOG, dotted, wait_for
 from harness.coordinators import OFFSETS, TRANSACTIONS, TransactionalProducer, ask_leader, errors, is_stable
-from harness.logs import replica
+from harness.logs import delete_records, replica
 from harness.observe import metric
 from harness.process import run
 from harness.tiered import health, warnings
@@ -439,3 +439,30 @@ def test_after_an_unclean_election_a_rebuild_brings_back_the_values_that_a_repli
     assert warnings(cluster[2]) == [("unclean-0", "may_differ")] and values(cluster[2], "unclean", "other") == [b"old"]
     rebuild(cluster, 2, "unclean")
     assert [table(cluster, "unclean", leader) for leader in (3, 2)] == [{"key": "old", "other": "old"}] * 2
+
+
+def test_a_restore_keeps_the_partition_and_yields_to_open_transactions_and_to_delete_records(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], **PROPERTIES).start()
+    cluster.ask(10, 3, Key="any", KeyType=1)
+    cluster.wait_for_isr(TRANSACTIONS)
+    policies, keys = {"table": "compact", "purged": "delete"}, {f"k{n}": "old" for n in range(20)}
+    for topic, policy in policies.items():
+        cluster.create_topic(topic, [[1, 2], [3, 2]], cleanup_policy=policy, unclean_leader_election_enable="true")
+        write(cluster, topic, first="v")
+    cluster[2].stop()
+    for topic in policies:
+        write(cluster, topic, **keys)
+    cluster[1].stop()
+    cluster[2].start()
+    for topic in policies:
+        cluster.wait_for_leader(topic, 2)
+    for topic in policies:
+        cluster.start().wait_for_isr(topic)
+    write(cluster, "table", producer := TransactionalProducer(cluster, "table"), k0=None)
+    cluster.move_leader("purged", 1)
+    delete_records(cluster, "purged", 1)
+    for topic, count in [("table", 19), ("purged", 0)]:
+        words = ["--restore", *cluster[1].data.glob(f"{topic}-0.*-stray"), "--topic", topic, "--bootstrap-server", cluster[1].address]
+        assert f"Restored {count} records" in run([paths.CORELOG, "stray-logs", "--override", f"log.dirs={cluster[1].data}", *words]).out
+    producer.end(commit=True)
+    assert cluster.high_watermark("table", 1) == 0 and values(cluster[1], "table", "k0") == [None]

@@ -97,6 +97,17 @@ impl Producer {
     /// # Errors
     /// The topic is not there, or the record is too large.
     pub fn send(&mut self, topic: &str, record: &NewRecord, now: TimestampMs) -> Result<(), ClientError> {
+        self.send_to_partition(topic, None, record, now)
+    }
+
+    /// [`Self::send`] to `partition`, if the topic has it.
+    pub fn send_to_partition(
+        &mut self,
+        topic: &str,
+        partition: Option<usize>,
+        record: &NewRecord,
+        now: TimestampMs,
+    ) -> Result<(), ClientError> {
         let value_bytes = record.value.as_ref().map_or(0, Vec::len);
         let receipt = Receipt { number: self.count, sent: clock::mono(), value_bytes };
         self.count += 1;
@@ -111,9 +122,13 @@ impl Producer {
             self.refresh_due = clock::mono().plus(self.config.metadata_max_age);
         }
         let leaders = self.topics.get(topic).map(Vec::as_slice).unwrap_or_default();
-        let partition = match record.key.as_ref().filter(|_| !self.config.ignore_keys) {
-            Some(key) => partitioner::of_key(key, leaders.len()),
-            None => {
+        let partition = match (
+            partition.filter(|it| *it < leaders.len()),
+            record.key.as_ref().filter(|_| !self.config.ignore_keys),
+        ) {
+            (Some(partition), _) => partition,
+            (None, Some(key)) => partitioner::of_key(key, leaders.len()),
+            (None, None) => {
                 let led: Vec<usize> =
                     (0..leaders.len()).filter(|at| leaders.get(*at).is_some_and(Option::is_some)).collect();
                 let available = if led.is_empty() { (0..leaders.len()).collect() } else { led };

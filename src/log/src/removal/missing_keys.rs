@@ -79,6 +79,11 @@ impl MissingKeys {
         !records.is_empty()
     }
 
+    /// For a restore, after the partition's last batch. A transaction may still commit, and must then win.
+    pub fn forget_keys_of_open_transactions(&mut self) {
+        self.open.values().flatten().for_each(|(key, _)| _ = self.keys.remove(key));
+    }
+
     /// The records that `batch` commits.
     fn committed(&mut self, batch: &[u8], is_stray: bool) -> Option<Records> {
         let size = |records: &Records| records.iter().map(|(key, _)| key.len() + BYTES_PER_KEY).sum::<usize>();

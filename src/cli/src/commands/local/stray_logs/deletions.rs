@@ -27,14 +27,18 @@ impl Deletions {
     pub fn find(stray: &StrayLog, log: &Path, log_start: Offset, config: &Config) -> io::Result<Self> {
         let checkpoint = |file| read_checkpoint(&log.with_file_name(file), &stray.partition);
         let log_start = checkpoint(LOG_STARTS)?.unwrap_or_default().max(log_start);
+        let first = LogBatches::open(&stray.files)?.next_from(Offset::ZERO)?;
+        // Truncated records are older than all that the partition has from their first offset on.
+        let is_passed = log_start > Offset::ZERO && first.as_ref().is_some_and(|it| it.offsets.start <= log_start);
+        if stray.cause == Cause::Truncation && is_passed {
+            return Ok(Self { log_start: Offset(i64::MAX), keys: None });
+        }
         let gaps = GapHistory::read(log)?.with_checkpoint(checkpoint(CLEANED)?);
         if gaps.compacted_before == Offset::ZERO && !is_compacted(&stray.partition.topic, config)? {
             return Ok(Self { log_start, keys: None });
         }
         // The partition may have used these offsets again, so retention may have taken a later tombstone.
-        let first = LogBatches::open(&stray.files)?.next_from(Offset::ZERO)?;
-        let has_expired = matches!(stray.cause, Cause::Truncation | Cause::Damage)
-            && first.is_some_and(|it| it.offsets.start < log_start);
+        let has_expired = stray.cause == Cause::Damage && first.is_some_and(|it| it.offsets.start < log_start);
         // A log that may differ has itself missed tombstones.
         let may_lack_any = has_expired || GapHistory::read(&stray.files)?.may_differ;
         let removed_before = if may_lack_any { Offset(i64::MAX) } else { gaps.tombstones_removed_before };
@@ -42,6 +46,7 @@ impl Deletions {
         let mut comparison = Comparison::open(&stray.files, log)?;
         comparison.keys.lift_memory_limit();
         while comparison.step(u64::MAX)?.is_none() {}
+        comparison.keys.forget_keys_of_open_transactions();
         Ok(Self { log_start, keys: Some((comparison.keys, removed_before)) })
     }
 

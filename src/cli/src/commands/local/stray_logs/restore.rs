@@ -45,7 +45,7 @@ impl fmt::Display for Doubt {
 
 #[derive(Debug, Args)]
 pub struct Target {
-    /// The topic to restore to; keys choose the partitions
+    /// The topic to restore to. In another topic than their own, keys choose the records' partitions
     #[arg(long, requires = "restore")]
     topic: Option<String>,
     /// The brokers to restore to
@@ -97,6 +97,8 @@ pub fn run(stray: &StrayLog, config: &Config, target: &Target, streams: &mut Str
     let unreadable = &about(&stray.path);
     let (outcomes, mut batches) =
         (outcomes(&stray.files).map_err(unreadable)?, LogBatches::open(&stray.files).map_err(unreadable)?);
+    // The application may have another partitioner, and its tombstones would then miss the restored records.
+    let partition = usize::try_from(stray.partition.partition).ok().filter(|_| is_to_own_topic);
     let (mut restored, mut present, mut uncommitted, mut deleted) = (0, 0, 0, 0);
     while let Some(batch) = batches.next_from(Offset::ZERO).map_err(unreadable)? {
         let header = batch
@@ -111,7 +113,7 @@ pub fn run(stray: &StrayLog, config: &Config, target: &Target, streams: &mut Str
         } else if header.is_transactional() && outcome.is_none_or(|(_, is_committed)| !is_committed) {
             uncommitted += count;
         } else {
-            let sent = send(&mut producer, topic, &batches.read(&batch).map_err(unreadable)?, &deletions)?;
+            let sent = send(&mut producer, (topic, partition), &batches.read(&batch).map_err(unreadable)?, &deletions)?;
             (restored, deleted) = (restored + sent, deleted + count - sent);
         }
     }
@@ -162,7 +164,12 @@ fn outcomes(dir: &Path) -> io::Result<BTreeMap<(ProducerId, Offset), bool>> {
 }
 
 /// Returns how many records were sent.
-fn send(producer: &mut Producer, topic: &str, batch: &[u8], deletions: &Deletions) -> Result<i64, ToolError> {
+fn send(
+    producer: &mut Producer,
+    (topic, partition): (&str, Option<usize>),
+    batch: &[u8],
+    deletions: &Deletions,
+) -> Result<i64, ToolError> {
     let (batch, mut sent) = (BatchView::parse(batch).map_err(failed)?, 0);
     let (header, body) = (batch.header(), batch.unpacked(DECOMPRESSED_BYTES_MAX).map_err(failed)?);
     for record in Records::new(&body, header.count()) {
@@ -179,7 +186,12 @@ fn send(producer: &mut Producer, topic: &str, batch: &[u8], deletions: &Deletion
             headers: headers.collect(),
         };
         let created = TimestampMs(header.base_timestamp().0.saturating_add(record.timestamp_delta));
-        producer.send(topic, &copy, if header.is_log_append_time() { header.max_timestamp() } else { created })?;
+        producer.send_to_partition(
+            topic,
+            partition,
+            &copy,
+            if header.is_log_append_time() { header.max_timestamp() } else { created },
+        )?;
     }
     if producer.buffered() > BUFFERED_BYTES_MAX { flush(producer).map(|()| sent) } else { Ok(sent) }
 }
