@@ -11,7 +11,7 @@ from harness.logs import delete_records, flip_bit, read
 from harness.observe import ADMIN, metric
 from harness.paths import CORELOG
 from harness.process import free_port, run
-from harness.tiered import QUICK, Standalone, Topic, health
+from harness.tiered import QUICK, Standalone, Topic, health, warnings
 
 pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 VALUES = [b"%d " % n + bytes(1000) for n in range(10)]
@@ -146,6 +146,30 @@ def test_a_replica_catches_up_although_its_disk_has_no_room_beside_the_stray_log
     cluster.wait_for_isr("t")
     assert len(cluster.wait_for_equal_replicas("t")) == 17
     assert metric(cluster[1], "corelog_log_removed_bytes_total", reason={"damage": "copied", "truncation": "unclean_election"}[cause]) > 0
+
+
+@pytest.mark.loop_mount
+def test_a_follower_waits_rather_than_fill_the_disk_beside_its_truncated_records(make_disk, make_cluster):
+    cluster = make_cluster(NODE, NODE, controllers=[NODE], replica_fetch_max_bytes=100_000)
+    cluster[1].log_dirs = [(data := make_disk(64).path / "data")]
+    cluster[1].configure(metadata_log_dir=cluster[1].directory / "metadata")
+    cluster.start().create_topic("single", [[1]])
+    cluster.create_topic("t", [[1, 2]], segment_bytes=1 << 20)
+    assert cluster.produce("t", [b"on both"]) == 0
+    cluster[2].stop()
+    cluster.wait_for_isr("t", [1])
+    assert not any(cluster.produce("t", [bytes(100_000)]) for _ in range(320))
+    cluster[1].stop()
+    cluster[2].start()
+    wait_for(lambda: cluster.elect("t", unclean=True) == 0, "the election", 30)
+    cluster.wait_for_leader("t", 2)
+    assert not any(cluster.produce("t", [bytes(100_000)]) for _ in range(320))
+    cluster[1].start()
+    wait_for(lambda: warnings(cluster[1]) == [("t-0", "repair")], lambda: f"the follower waits: {health(cluster[1])}", 60)
+    assert cluster.produce("single", [bytes(100_000)]) == 0 and not health(cluster[1])["full_log_dirs"]
+    stray_logs(cluster[1], "--drop", *data.glob("*-stray"))
+    cluster.wait_for_isr("t")
+    assert not warnings(cluster[1])
 
 
 @pytest.mark.loop_mount

@@ -12,6 +12,7 @@ pub(super) mod metadata_snapshots;
 pub(super) mod open_files;
 pub(super) mod retention;
 pub mod stray_logs;
+pub(super) mod stray_room;
 mod token_expiry;
 pub mod tombstones;
 mod write_slots;

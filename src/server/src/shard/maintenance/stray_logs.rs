@@ -1,6 +1,7 @@
 //! Keeps count of the stray logs, on the first core, and gathers the evidence on which they are deleted.
 
 use super::flush::flush;
+use super::stray_room::StrayRoom;
 use crate::shard::hung_disks::unless_hung;
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::local::Event;
@@ -50,6 +51,10 @@ fn has_partition_name(log: &StrayLog) -> bool {
     log.path.ends_with(log.partition.to_string())
 }
 
+fn id_of(log: &StrayLog) -> Option<TopicIdPartition> {
+    Some(TopicIdPartition { topic_id: log.topic_id?, partition: log.partition.partition })
+}
+
 fn is_known(image: &MetadataImage, name: &TopicPartition) -> bool {
     image.topic_by_name(&name.topic).is_some_and(|topic| topic.partition(name.partition).is_some())
 }
@@ -63,7 +68,10 @@ struct State {
 
 /// Shared by all cores.
 #[derive(Debug, Default)]
-pub struct StrayLogs(Mutex<State>);
+pub struct StrayLogs {
+    state: Mutex<State>,
+    pub(in crate::shard) room: StrayRoom,
+}
 
 /// For health and metrics.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +87,7 @@ pub struct StraySummary {
 
 impl StrayLogs {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn summary(&self, sample_max: usize) -> StraySummary {
@@ -111,6 +119,12 @@ impl StrayLogs {
             deleted_topics.extend(deleted);
             deleted_topics.drain(..deleted_topics.len().saturating_sub(DELETED_TOPICS_MAX));
         }
+    }
+
+    fn note_truncations(&self) {
+        let state = self.state();
+        let logs = state.entries.values().map(|it| &it.log).filter(|log| log.cause == Cause::Truncation);
+        self.room.set_listed(logs.filter_map(|log| Some((id_of(log)?, log.bytes))));
     }
 
     /// A standalone node leaves the logs that its metadata lacks where they are, so that they serve again with the right metadata.
@@ -199,6 +213,9 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
                 wakeup.is_listed.set(false);
             }
         }
+        if wakeup.is_listed.get() {
+            strays.note_truncations();
+        }
         runtime::sleep(INTERVAL_MIN).await;
         interval = if with_new { INTERVAL_MIN } else { INTERVAL_MAX.min(interval * 2) };
         let is_empty = strays.state().entries.is_empty();
@@ -245,7 +262,7 @@ async fn lacks_room(path: PathBuf) -> bool {
 /// Frees a stray log as its replica fetches the same records again. The disk may have no room for both, and then the replica
 /// would never be in sync.
 async fn delete_copied_segments(shard: &Rc<Shard>, stray: &StrayLog) -> Option<()> {
-    let id = TopicIdPartition { topic_id: stray.topic_id?, partition: stray.partition.partition };
+    let id = id_of(stray)?;
     let look = shard.call(shard.placement.owner_of(&id), move |owner| async move {
         let partition = owner.partition(&id).filter(|_| owner.shared.replica_faults.get(&id).is_none())?;
         flush(owner.clone(), partition.clone()).await;
@@ -306,13 +323,13 @@ async fn evidence(
     let mut evidence =
         StrayEvidence { deleted_topic: is_topic_deleted.then_some(topic_id), ..StrayEvidence::default() };
     let image = shard.image();
-    evidence.must_make_room = is_full(shard, &stray.path)
+    let (id, strays) = (TopicIdPartition { topic_id, partition: stray.partition.partition }, &shard.shared.stray_logs);
+    evidence.must_make_room = (is_full(shard, &stray.path) || strays.room.is_paused(&id))
         && image.topic_by_id(&topic_id).is_some_and(|it| shard.topic_config(&image, &it.name).unclean_leader_election)
         && lacks_room(stray.path.clone()).await;
     if stray.cause == Cause::Journal || evidence.reason(stray.cause).is_some() {
         return Some(evidence);
     }
-    let (id, strays) = (TopicIdPartition { topic_id, partition: stray.partition.partition }, &shard.shared.stray_logs);
     let mut log = healthy_log(shard, id, Offset::ZERO).await?;
     // Newer values may have superseded the missing records by the next compaction.
     let known = compared.filter(|(_, generation)| log.files.compacted.is_none() || *generation == log.generation);

@@ -5,6 +5,7 @@ use super::throttles::Side;
 use super::{by_topic, pipelined_fetches};
 use crate::shard::Shard;
 use crate::shard::cluster::{broker_connection, broker_node};
+use crate::shard::maintenance::stray_room;
 use corelog_base::local::Event;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use corelog_cluster::peer::Connection;
@@ -230,6 +231,9 @@ pub(super) fn next_position(shard: &Shard, id: &TopicIdPartition) -> Result<Fetc
         && !is_in_isr(shard, id)
     {
         return Err(time.min(THROTTLE_WAIT_MAX));
+    }
+    if partition.follower_lag() != Some(0) && !is_in_isr(shard, id) && stray_room::must_pause(shard, &partition) {
+        return Err(THROTTLE_WAIT_MAX);
     }
     partition.fetch_position().ok_or(SHORT_POLL)
 }

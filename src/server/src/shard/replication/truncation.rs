@@ -80,9 +80,12 @@ async fn truncate(
         });
         update.await?;
     }
+    let size = || partition.with_log(|log| log.size_bytes());
+    let size_before = size();
     let truncated = partition.truncate(truncation, disposal).await;
     report_difference(shard, partition);
     if matches!(disposal, Disposal::Keep(_)) {
+        shard.shared.stray_logs.room.add(partition.id, size_before.saturating_sub(size()));
         stray_logs::list_again(shard);
     }
     truncated?;
