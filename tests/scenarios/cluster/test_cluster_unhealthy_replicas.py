@@ -671,6 +671,25 @@ def test_a_wrong_leader_epoch_that_stops_a_new_follower_is_reported(make_cluster
     wait_for(lambda: "offset 2: its leader epoch 256" in str(health(cluster[1])), lambda: f"the warning: {health(cluster[1])}", 60)
 
 
+def test_a_wrong_magic_byte_behind_an_intact_batch_is_repaired(cluster):
+    segment = with_segments(cluster, "magic", replicas=[1, 2])[1]
+    overwrite(segment, segment.stat().st_size // 2 + 16, b"\x00")
+    cluster.reassign("magic", [1, 2, 3])
+    wait_for_repair(cluster, "magic")
+
+
+def test_a_wrong_leader_epoch_in_a_followers_last_batch_is_reported(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG]).start()
+    last = with_segments(cluster, "t", replicas=[2, 1])[-1]
+    cluster[1].kill()
+    overwrite(last, 15, b"\x40")
+    cluster[1].start()
+    wait_for(lambda: "has the leader epoch 64" in str(health(cluster[1])), lambda: f"the warning: {health(cluster[1])}", 60)
+    replica(cluster[1], "--rebuild", "t-0")
+    cluster.wait_for_equal_replicas("t")
+    assert not warnings(cluster[1])
+
+
 def test_followers_reach_the_end_of_a_leader_whose_last_batch_is_on_no_replica(cluster):
     with_segments(cluster, "gap-at-end", replicas=[1, 2], min_insync_replicas=2)
     cluster[2].stop()

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use corelog_base::local::Event;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_log::{Log, Read, ReadError, ReadPlan};
-use corelog_record::legacy::{LegacyEntry, is_legacy};
+use corelog_record::legacy::{LegacyEntry, LegacyError, is_legacy};
 use corelog_record::{BatchError, BatchView, HEADER_LEN};
 use corelog_ring::errno;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -319,9 +319,6 @@ impl Partition {
             }
             Ok(next) if next > offset.max(plan.segment) => Verdict::Intact(next),
             Ok(_) if LegacyEntry::parse_checked(&bytes).is_ok() => Verdict::Unknown,
-            Ok(_) if is_legacy(&bytes) => {
-                Verdict::Damaged("a wrong magic byte, or a corrupt message of format 0 or 1".into())
-            }
             Ok(_) => Verdict::Damaged("the segment ends inside a batch".into()),
         })
     }
@@ -352,7 +349,12 @@ fn check_batches(mut bytes: &[u8], mut next: Offset, end: Offset) -> Result<Offs
         }
         bytes = bytes.get(batch.bytes().len()..).unwrap_or_default();
     }
-    Ok(next)
+    match LegacyEntry::parse_checked(bytes) {
+        Err(LegacyError::Crc | LegacyError::BadSize(_)) => {
+            Err("a wrong magic byte, or a corrupt message of format 0 or 1".into())
+        }
+        _ => Ok(next),
+    }
 }
 
 #[cfg(test)]

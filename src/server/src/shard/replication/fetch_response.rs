@@ -9,6 +9,7 @@ use super::truncation::start_truncation;
 use crate::partition::{EARLIEST, FollowerError, LATEST, LeaderOffsets, PREFETCHED_MAX, Partition, Watch};
 use crate::shard::maintenance::flush::prefetched_for_writing;
 use crate::shard::remote::PrefixRequest;
+use crate::shard::replicas::WarningKind;
 use crate::shard::{Shard, prefetch_partitions};
 use bytes::Bytes;
 use corelog_base::local::Event;
@@ -268,13 +269,30 @@ async fn reset_offsets(
         let truncation = match (starts.get(&id), ends.get(&id)) {
             (_, Some(end)) if *end < position.offset => Truncation::To(*end),
             (Some(start), _) if *start > position.offset => Truncation::StartAt(*start),
-            _ => continue,
+            _ => {
+                report_wrong_epoch(shard, (id, position));
+                continue;
+            }
         };
         if let Some(partition) = follower_at(shard, (id, position)) {
             truncate_to_leader(shard, partition, truncation);
         }
     }
     Ok(())
+}
+
+/// No checksum covers a batch's leader epoch, and a leader refuses every fetch that follows one which it does not know.
+fn report_wrong_epoch(shard: &Shard, (id, position): Requested) {
+    let epoch = position.last_fetched_epoch;
+    let Some(partition) = follower_at(shard, (id, position)).filter(|_| epoch > position.leader_epoch) else { return };
+    let name = &partition.name;
+    let cause = format!(
+        "the replica cannot follow: its last batch has the leader epoch {epoch}, which is later than the partition's. \
+         `corelog replica --rebuild` copies the leader's log"
+    );
+    if shard.shared.log_warnings.set(WarningKind::Repair, id, name, &cause) {
+        tracing::error!(topic = %name.topic, partition = %name, "{cause}");
+    }
 }
 
 async fn leader_offsets(
