@@ -49,6 +49,11 @@ pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
 }
 
+/// The device has failed the request.
+pub fn is_io_error(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(libc::EIO)
+}
+
 /// What a sync says. A full disk is what a *write* says: a sync that fails tells of bytes that were taken and are lost,
 /// whatever its reason, and the kernel tells it once. So [`is_lack_of_resources`] is never true of it.
 pub(crate) fn of_sync(result: io::Result<()>) -> io::Result<()> {

@@ -23,6 +23,12 @@ struct CurrentWrite {
 }
 
 static THREADS: RwLock<Vec<Arc<CurrentWrite>>> = RwLock::new(Vec::new());
+static WAS_ANY_DEVICE_USED: AtomicBool = AtomicBool::new(false);
+
+/// Whether any device was written since the last call, or perhaps read. For one periodic caller.
+pub fn take_disk_activity() -> bool {
+    !crate::sim::is_active() && WAS_ANY_DEVICE_USED.swap(false, Relaxed)
+}
 
 thread_local! {
     static CURRENT: Arc<CurrentWrite> = {
@@ -73,6 +79,7 @@ impl StuckWrites {
 
     #[cold]
     fn scan(&self, now: Instant) {
+        WAS_ANY_DEVICE_USED.store(true, Relaxed);
         let threads = THREADS.read().unwrap_or_else(PoisonError::into_inner);
         let mut writes = threads.iter().filter(|write| write.device.load(Acquire) == self.device());
         self.found.store(writes.any(|write| Instant(write.began.load(Relaxed)).plus(STUCK_AFTER) <= now), Relaxed);

@@ -103,7 +103,7 @@ pub fn probe(path: &Path) -> io::Result<()> {
     let file = File::open(path)?;
     set_direct(&file, true);
     let read = read_aligned(&file, &(0..1), BLOCK_BYTES);
-    file.set_times(FileTimes::new().set_accessed(SystemTime::now())).and(read.map(drop))
+    read.and(file.set_times(FileTimes::new().set_accessed(SystemTime::now())))
 }
 
 fn read_aligned(file: &File, range: &Range<u64>, alignment: usize) -> io::Result<Bytes> {

@@ -1,39 +1,48 @@
 //! Notices disks that hang. Probes find those that no producer waits for: in a read, in background work or under the metadata log.
 //!
-//! Invariants: the checks probe no idle disk, and each once at a time. Time is counted in checks, so a pause of the whole
+//! Invariants: the checks probe no disk of an idle node, and each once at a time. Time is counted in checks, so a pause of the whole
 //! process blames no disk.
 
 use crate::shard::hung_disks::start_probe;
-use crate::shard::{Shard, SharedServices};
+use crate::shard::{Shard, SharedServices, dir_failed};
 use corelog_cluster::peer::before;
 use corelog_log::directories::dir::LogDir;
 use corelog_ring::runtime::{self, Blocking, Disk};
 use corelog_ring::watchdog::Watchdog;
-use corelog_ring::{clock, fs};
+use corelog_ring::{clock, file, fs};
 use futures_lite::future::poll_once;
+use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// For each directory, its running probe and the checks that it has outlasted.
 #[derive(Default)]
-pub struct DiskProbes(Vec<Option<(Blocking<()>, u32)>>);
+pub struct DiskProbes(Vec<Option<(Blocking<io::Result<()>>, u32)>>);
 
 impl DiskProbes {
     /// `limit` checks make `corelog.log.dir.stall.timeout.ms`.
-    pub async fn check(&mut self, shared: &SharedServices, limit: u32) {
+    pub async fn check(&mut self, shard: &Shard, limit: u32) {
+        // Appends to the page cache succeed on a dead disk. In a cluster, the checkpoints of the high watermarks find it.
+        let (shared, is_standalone) = (&shard.shared, !shard.is_member() && !shard.is_controller());
+        let probes_all = is_standalone && file::take_disk_activity();
         self.0.resize_with(shared.all_dirs().count(), || None);
         for (dir, running) in shared.all_dirs().zip(&mut self.0) {
             let Some((mut probe, checks)) = running.take() else {
-                *running = Disk::is_busy(dir.path()).then(|| (start_probe(dir), 1));
+                *running = (!dir.health().has_failed() && (probes_all || Disk::is_busy(dir.path())))
+                    .then(|| (start_probe(dir), 1));
                 continue;
             };
-            *running = poll_once(&mut probe).await.is_none().then_some((probe, checks.saturating_add(1)));
+            match poll_once(&mut probe).await {
+                None => *running = Some((probe, checks.saturating_add(1))),
+                Some(Err(error)) => dir_failed(shard, dir.path(), "a probe of the disk", &error),
+                Some(Ok(())) => {}
+            }
             let (is_hung, path) = (running.is_some() && checks >= limit, dir.path().display());
             match (dir.health().set_unresponsive(is_hung), is_hung) {
                 (false, true) => {
                     tracing::error!(dir = %path, "the disk has not responded within corelog.log.dir.stall.timeout.ms")
                 }
-                (true, false) => tracing::info!(dir = %path, "the disk responds again"),
+                (true, false) if !dir.health().has_failed() => tracing::info!(dir = %path, "the disk responds again"),
                 _ => {}
             }
         }
@@ -109,7 +118,7 @@ pub async fn report_stalled_dirs(shard: Rc<Shard>) {
         if shard.is_stopping() {
             return;
         }
-        probes.check(&shard.shared, CHECKS_PER_TIMEOUT).await;
+        probes.check(&shard, CHECKS_PER_TIMEOUT).await;
         for (dir, stall) in &mut dirs {
             set_stalled(dir, stall.count(dir.health().check_progress()) >= CHECKS_PER_TIMEOUT);
         }

@@ -70,7 +70,7 @@ pub fn close_if_inconsistent(shard: &Rc<Shard>, partition: &Rc<Partition>) {
 }
 
 /// Fails a log dir. `what` names what could not be written.
-pub(super) fn dir_failed(shard: &Shard, dir: &Path, what: &str, error: &io::Error) {
+pub fn dir_failed(shard: &Shard, dir: &Path, what: &str, error: &io::Error) {
     let mut known = shard.shared.log_dirs.dirs().iter().filter(|one| one.path() == dir);
     if known.any(|one| !one.health().fails_first()) {
         return;

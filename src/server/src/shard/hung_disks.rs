@@ -5,9 +5,11 @@ use corelog_cluster::peer::before;
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_log::directories::dir::LogDir;
 use corelog_log::directories::health::DirHealth;
-use corelog_ring::clock;
+use corelog_log::directories::reserve;
 use corelog_ring::fs::bulk;
 use corelog_ring::runtime::{Blocking, Disk};
+use corelog_ring::{clock, errno};
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -45,10 +47,15 @@ pub async fn unless_any_hung<T>(is_hung: impl Fn() -> bool, mut work: impl Futur
     }
 }
 
-/// Completes when the disk has answered, also with an error.
-pub fn start_probe(dir: &LogDir) -> Blocking<()> {
-    let file = dir.path().join(META_PROPERTIES);
-    Disk::of(&file).awaited(true).run(move || drop(bulk::probe(&file)))
+/// Completes when the disk has answered. The error says that it has failed a read, and then a synced write.
+pub fn start_probe(dir: &LogDir) -> Blocking<io::Result<()>> {
+    let path = dir.path().to_owned();
+    Disk::of(&path).awaited(true).run(move || match bulk::probe(&path.join(META_PROPERTIES)) {
+        Err(error) if errno::is_io_error(&error) => {
+            reserve::hold_proved(&path).or_else(|error| if errno::is_of_disk(&error) { Err(error) } else { Ok(()) })
+        }
+        _ => Ok(()),
+    })
 }
 
 /// Those of `dirs` that do not respond. Also finds an idle disk that hangs, which nothing has noticed yet.

@@ -50,6 +50,7 @@ pub use cluster::ControllerChannel;
 pub use control::{ControllerFacts, DecisionFacts, local_controller_facts, take_controller_image};
 pub use coordination::coordinators::Hosted;
 pub use failure::Ending;
+pub(crate) use failure::dir_failed;
 pub use listener_stats::{ClientSoftware, ListenerCounts};
 pub use log_dir_moves::move_limits::MoveLimits;
 pub use log_dir_moves::usage::LogInDir;

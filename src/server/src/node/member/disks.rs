@@ -107,7 +107,7 @@ pub async fn run(member: Rc<Member>, ports: Vec<u16>) {
     let _watchdog = start_watchdog(&watcher.member, interval, watcher.limit, ports);
     let mut probes = DiskProbes::default();
     loop {
-        probes.check(&shard.shared, watcher.limit).await;
+        probes.check(&shard, watcher.limit).await;
         watcher.check_dirs();
         watcher.check_broker();
         or(runtime::sleep(interval), shard.membership.log_dir_full.listen()).await;
