@@ -259,8 +259,8 @@ def stalled(disk):
 
 
 @pytest.mark.loop_mount
-def test_a_broker_whose_metadata_disk_stalls_goes_on_and_voters_give_way_and_return(disks, make_cluster):
-    cluster = make_cluster(*[CORELOG] * 4, controllers=0, broker_session_timeout_ms=2000, controller_quorum_fetch_timeout_ms=1000, **QUICK)
+def test_a_broker_whose_metadata_disk_stalls_goes_on_also_beside_a_voter(disks, make_cluster):
+    cluster = make_cluster(*[CORELOG] * 4, controllers=0, broker_session_timeout_ms=6000, controller_quorum_fetch_timeout_ms=1000, **QUICK)
     for node in cluster.brokers:
         node.configure(metadata_log_dir=disks[node.id].path / "metadata")
     for node in [node.combine() for node in cluster.brokers[:3]]:
@@ -278,8 +278,9 @@ def test_a_broker_whose_metadata_disk_stalls_goes_on_and_voters_give_way_and_ret
         topic = f"led-by-{victim.id}"
         cluster.create_topic(topic, [[victim.id, healthy.id]])
         with stalled(disks[victim.id]):
-            cluster.wait_for_leader(topic, healthy.id, via=healthy)
-            assert cluster.produce(topic, [b"meanwhile"], via=healthy) == 0
-            # Otherwise its clients would keep asking it, and get its old metadata.
-            wait_for(lambda: cluster.sends_clients_away(victim, topic), "the victim refuses connections", 60)
+            wait_for(lambda: "has not responded" in victim.read_log(), "the disk is named", 60)
+            cluster.create_topic(f"new-on-{victim.id}", [[victim.id]])
+            assert [cluster.produce(name, [b"meanwhile"], via=victim) for name in (topic, f"new-on-{victim.id}")] == [0, 0]
+        is_written = lambda: any(b"new-on-%d" % victim.id in file.read_bytes() for file in disks[victim.id].path.glob("metadata/*/*.log"))
+        wait_for(is_written, "the voter catches up", 30)
         cluster.start().wait_for_isr(topic)

@@ -39,7 +39,8 @@ pub trait QuorumHost {
     /// The disk holds up the observer, or no longer does.
     fn set_stalled(&self, _is_stalled: bool) {}
     /// This voter's disk has stalled, or has recovered. A stalled voter reports no leader, even if one is active.
-    fn set_voter_stalled(&self, _is_stalled: bool) {}
+    /// Its broker may follow `other_voters` meanwhile. There are none for a full disk, which does not recover by itself.
+    fn set_voter_stalled(&self, _is_stalled: bool, _other_voters: Vec<Node>) {}
     /// True once after the node at the leader's address has denied being the leader. The observer's own connection may be
     /// from before the address changed hands.
     fn take_leader_refusal(&self) -> bool {

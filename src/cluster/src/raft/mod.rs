@@ -4,11 +4,13 @@
 //! records: `observer` decides whom it asks for what, and `driver` sends its requests and keeps its copy of the log.
 
 mod driver;
+mod in_memory;
 mod observer;
 mod quorum;
 mod replica;
 
 pub use driver::{Driver, ObserverError, QuorumHost};
+pub use in_memory::follow_in_memory;
 pub use observer::ObserverConfig;
 pub use quorum::{Quorum, QuorumConfig, QuorumStatus};
 pub use replica::{Endpoint, RECOVERY_EPOCH_STEP, ReplicaKey, UpgradeError, Voter};

@@ -191,9 +191,10 @@ impl Quorum {
         let why_none = || state.last_error.clone().unwrap_or_else(|| otherwise.into());
         let leader = state.replica.live_leader().as_ref().map(convert::node).ok_or_else(why_none);
         let is_held_up = state.replica.is_disk_stalled();
+        let voters = (is_held_up && !state.replica.is_disk_full()).then(|| state.replica.other_voters());
         drop(guard);
         if std::mem::replace(&mut reported.is_held_up, is_held_up) != is_held_up {
-            host.set_voter_stalled(is_held_up);
+            host.set_voter_stalled(is_held_up, voters.iter().flatten().map(convert::node).collect());
         }
         let is_new_leader = reported.leader.as_ref() != Some(&leader);
         if is_new_leader {

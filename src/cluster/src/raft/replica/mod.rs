@@ -393,6 +393,11 @@ impl Replica {
         self.has_live_leader().then(|| self.leader_peer()).flatten()
     }
 
+    /// The addresses of all voters but this one.
+    pub fn other_voters(&self) -> Vec<Peer> {
+        self.voters().except(self.key().id).filter_map(|voter| voter.peer(&self.config.listener)).collect()
+    }
+
     /// See [`DiskState::needs_recovery`].
     pub fn is_recovering(&self) -> bool {
         self.recovery.is_some()

@@ -27,8 +27,8 @@ pub enum QuorumEvent {
     Leader(Result<Node, String>),
     /// Committed metadata.
     Committed(Arc<MetadataImage>),
-    /// Whether its disk keeps the controller from following the leader.
-    Stalled(bool),
+    /// Whether its disk keeps the controller from following the leader, and the voters that the broker may follow instead.
+    Stalled(bool, Vec<Node>),
     /// The last event.
     Stopped(Result<(), String>),
 }
@@ -128,8 +128,8 @@ impl QuorumHost for Controller {
         self.tell_broker(QuorumEvent::Committed(image));
     }
 
-    fn set_voter_stalled(&self, is_stalled: bool) {
-        self.tell_broker(QuorumEvent::Stalled(is_stalled));
+    fn set_voter_stalled(&self, is_stalled: bool, other_voters: Vec<Node>) {
+        self.tell_broker(QuorumEvent::Stalled(is_stalled, other_voters));
     }
 
     async fn until_closing(&self) {

@@ -187,14 +187,15 @@ impl Watcher {
     /// Whether the node's own voter has stalled while the quorum goes on. Without a quorum no leadership can move, so the
     /// broker keeps serving.
     fn is_voter_left_behind(&mut self) -> bool {
-        let Member { shard, config, blockage, is_voter_stalled, .. } = &*self.member;
+        let Member { shard, config, blockage, is_voter_stalled, follows_other_voters, .. } = &*self.member;
+        let is_stalled = is_voter_stalled.get() && !follows_other_voters.get();
         let (shared, now) = (&shard.shared, shard.now().mono);
-        let has_lasted = self.voter.count(!is_voter_stalled.get()) >= self.limit;
+        let has_lasted = self.voter.count(!is_stalled) >= self.limit;
         let is_heard =
             self.member.facts().last_heartbeat.is_some_and(|at| now.since(at) <= config.heartbeat_interval * 2);
         // A stalled voter does not learn of a new active controller. Followers that stop fetching show that leaders have moved.
         let is_replaced = shared.last_isolated.get() > shared.session_renewed.get();
-        is_voter_stalled.get() && (blockage.wants_fence() || is_replaced || (has_lasted && is_heard))
+        is_stalled && (blockage.wants_fence() || is_replaced || (has_lasted && is_heard))
     }
 
     fn is_publisher_blocked(&mut self) -> bool {

@@ -11,6 +11,7 @@ mod heartbeat;
 mod lifecycle;
 mod load;
 mod log_ends;
+mod own_controller;
 mod publisher;
 mod reachability;
 mod registration;
@@ -67,6 +68,8 @@ struct Member {
     is_metadata_stalled: Cell<bool>,
     /// The disk of this combined node's controller has stalled.
     is_voter_stalled: Cell<bool>,
+    /// Meanwhile the broker gets its metadata from the active controller.
+    follows_other_voters: Cell<bool>,
     blockage: Arc<disks::Blockage>,
 }
 
@@ -106,6 +109,7 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         unwritable_dirs: RefCell::default(),
         is_metadata_stalled: Cell::new(false),
         is_voter_stalled: Cell::new(false),
+        follows_other_voters: Cell::new(false),
         blockage: Arc::default(),
     });
     let mut tasks = Tasks::default();
@@ -143,7 +147,7 @@ impl Member {
     ) -> Result<(), Failure> {
         let shard = &self.shard;
         tasks.observer =
-            startup.quorum_events.take().map(|events| runtime::spawn(self.clone().follow_own_controller(events)));
+            startup.quorum_events.take().map(|events| runtime::spawn(own_controller::follow(self.clone(), events)));
         startup::begin(shard, &startup).await?;
         if tasks.observer.is_none() {
             let Some(log) = startup::open_metadata_log(shard, startup.peeked.take(), open_log).await else {
@@ -206,15 +210,18 @@ impl Member {
         self.committed.borrow().clone().filter(|image| image.broker(node).is_some_and(|own| own.epoch == epoch))
     }
 
-    fn observe(self: &Rc<Self>, log: ObservedLog) -> Task<()> {
+    fn observer_config(&self) -> ObserverConfig {
         let shared = &self.shard.shared;
-        let config = ObserverConfig {
+        ObserverConfig {
             node_id: shared.identity.node_id,
             cluster_id: shared.identity.cluster_id.clone(),
             directory_id: shared.identity.metadata_directory_id,
             member: self.config.clone(),
-        };
-        let member = self.clone();
+        }
+    }
+
+    fn observe(self: &Rc<Self>, log: ObservedLog) -> Task<()> {
+        let (member, config) = (self.clone(), self.observer_config());
         runtime::spawn(async move {
             match Driver::run(member.clone(), config, log).await {
                 Ok(()) => {}

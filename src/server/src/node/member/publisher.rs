@@ -1,7 +1,6 @@
 //! Hands committed metadata to the cores. A task of its own, so that slow opening of logs never hides a controller fail-over.
 
 use super::{Member, registration, repairs};
-use crate::node::controller::QuorumEvent;
 use crate::shard::Ending;
 use crate::shard::cluster::controller_connection;
 use crate::shard::cluster::membership::BrokerState;
@@ -9,8 +8,6 @@ use corelog_cluster::peer::{Connection, Node};
 use corelog_cluster::raft::QuorumHost;
 use corelog_log_dirs::takeover;
 use corelog_metadata::{MetadataDelta, MetadataImage};
-use corelog_ring::mailbox::Receiver;
-use futures_lite::future::or;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -80,36 +77,10 @@ pub async fn run(member: Rc<Member>) {
 impl Member {
     /// Tells the heartbeat thread where to send. With a stalled voter the broker keeps its session, so that it can stop
     /// acknowledging records before it is fenced.
-    fn direct_heartbeats(&self) {
+    pub(super) fn direct_heartbeats(&self) {
         let is_of_use = self.facts().active_controller.is_some() || self.is_voter_stalled.get();
         // The thread ends before the observer.
         let _ = self.controller_changes.send(self.last_controller.borrow().clone().filter(|_| is_of_use));
-    }
-
-    /// In a combined node: takes the metadata from this node's controller, and stops that when the broker closes.
-    pub(super) async fn follow_own_controller(self: Rc<Self>, mut events: Receiver<QuorumEvent>) {
-        let stop_controller = async {
-            self.until_closing().await;
-            if let Some(controller) = &self.shard.shared.controller {
-                let _ = controller.send(Box::new(|shard| shard.end(Ending::Asked)));
-            }
-            std::future::pending().await
-        };
-        let follow = async {
-            loop {
-                match events.recv().await {
-                    Some(QuorumEvent::Leader(leader)) => self.leader_changed(leader.as_ref().map_err(String::as_str)),
-                    Some(QuorumEvent::Committed(image)) => self.committed(&image),
-                    Some(QuorumEvent::Stalled(is_stalled)) => {
-                        self.is_voter_stalled.set(is_stalled);
-                        self.direct_heartbeats();
-                    }
-                    Some(QuorumEvent::Stopped(Err(why))) => return self.shard.end(Ending::Failed(why)),
-                    Some(QuorumEvent::Stopped(Ok(()))) | None => return,
-                }
-            }
-        };
-        or(follow, stop_controller).await;
     }
 
     /// Returns when all cores have applied `image`. One that adds only NoOp records does not reach them.

@@ -22,7 +22,7 @@ pub(in crate::shard) async fn refusal_after_handover(
     header: Option<BatchHeader>,
 ) -> Option<Appending> {
     while partition.holds_appends(shard.now().mono) {
-        // A replica that a reassignment removes never learns of its successor.
+        // A replica that was deleted or went offline never learns of its successor.
         if shard.partition(&partition.id).is_none() {
             return Some(Appending::failed(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower)));
         }
