@@ -25,6 +25,7 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
             STALLS => {
                 let mut stalls = corelog_http::admin::stalls_json(corelog_ring::clock::mono());
                 stalls["stalled_log_dirs"] = node.shared().hung_dirs().into();
+                stalls["failed_log_dirs"] = node.shared().failed_dirs().into();
                 stalls.to_string()
             }
             _ if !node.is_ready() => "the broker is still starting".into(),

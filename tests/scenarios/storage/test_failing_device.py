@@ -6,9 +6,11 @@ import os
 import time
 
 import pytest
+from harness.cluster import wait_for
 from harness.loopfs import KINDS, FailingFs, FaultyFs
 from harness.observe import ADMIN, metric
-from harness.paths import SCRATCH
+from harness.paths import CORELOG, SCRATCH
+from harness.process import run
 from harness.wire import Connection
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import KafkaAdminClient, NewTopic
@@ -241,3 +243,23 @@ def test_a_stop_whose_sync_fails_exits_with_1(disk, make_broker):
     disk.fail()
     broker.process.terminate()
     assert broker.process.wait(60) == 1 and f"cannot sync {disk.path}" in broker.tail(), broker.tail()
+
+
+@pytest.mark.parametrize("disk", [("xfs", "write")], ids=named, indirect=True)
+def test_a_dead_disk_is_found_although_appends_to_the_page_cache_succeed(disk, make_broker, tmp_path):
+    start_on_both(broker := make_broker(corelog_log_dir_stall_timeout_ms=1000), disk)
+    create(broker, TOPICS, PARTITIONS)
+    writer = Writer(broker)
+    assert all(writer.write("parity", partition) for partition in range(PARTITIONS))
+    run(["sync", "-f", disk.path])
+    for fault in ("read", "write"):
+        disk.tell(fault)
+    for partition in range(PARTITIONS):
+        writer.write("parity", partition)
+    writer.producer.close()
+    wait_for(lambda: metric(broker, OFFLINE_DIRS), "the directory is offline", 60)
+    (file := tmp_path / "doctor.properties").write_text(f"log.dirs={','.join(broker.dirs)}")
+    doctor = run([CORELOG, "doctor", "--config", file], check=False)
+    assert "failed, and offline" in doctor.out and "does not exist yet" not in doctor.out, doctor.out
+    broker.stop()
+    disk.heal()

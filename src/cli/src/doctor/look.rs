@@ -2,7 +2,9 @@
 
 use super::mounts::{self, Mount};
 use super::{ReadFile, Report, settings};
+use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_config::{Config, OWN_SEND_BUFFER_BYTES};
+use corelog_ring::errno;
 use corelog_ring::process::limits;
 use corelog_ring::process::quotas::Quotas;
 use corelog_ring::{Backend, fs, probe};
@@ -120,6 +122,10 @@ pub fn disks(report: &mut Report, config: &Config, read: ReadFile) {
     let mut seen: Vec<String> = Vec::new();
     for dir in &config.log_dirs {
         let area = format!("log dir {}", dir.display());
+        if let Some(error) = fs::read(&dir.join(META_PROPERTIES)).err().filter(errno::is_io_error) {
+            report.broken(&area, "disk", &error.to_string(), "a working disk");
+            continue;
+        }
         let there = there(dir);
         if there != fs::absolute(dir) {
             report.note(&area, "directory", &format!("does not exist yet; checking {} instead", there.display()), "");

@@ -30,6 +30,9 @@ fn add_findings(report: &mut Report, answer: io::Result<String>) {
     let Ok(stalls) = answer.parse::<Value>() else {
         return report.note(AREA, COUNT, &format!("not checked: {answer}"), "");
     };
+    for dir in stalls["failed_log_dirs"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        report.broken(&format!("log dir {dir}"), "state", "failed, and offline until the next start", "online");
+    }
     for dir in stalls["stalled_log_dirs"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         report.broken(AREA, dir, "its disk does not respond; see dmesg", "a working disk");
     }

@@ -24,7 +24,7 @@ impl DiskProbes {
     pub async fn check(&mut self, shard: &Shard, limit: u32) {
         // Appends to the page cache succeed on a dead disk. In a cluster, the checkpoints of the high watermarks find it.
         let (shared, is_standalone) = (&shard.shared, !shard.is_member() && !shard.is_controller());
-        let probes_all = is_standalone && file::take_disk_activity();
+        let probes_all = is_standalone && self.0.iter().all(Option::is_none) && file::take_disk_activity();
         self.0.resize_with(shared.all_dirs().count(), || None);
         for (dir, running) in shared.all_dirs().zip(&mut self.0) {
             let Some((mut probe, checks)) = running.take() else {

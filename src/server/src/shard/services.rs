@@ -143,6 +143,11 @@ impl SharedServices {
         hung.map(|dir| dir.path().display().to_string()).collect()
     }
 
+    /// The paths of the directories that are offline since a write or sync failed.
+    pub fn failed_dirs(&self) -> Vec<String> {
+        self.all_dirs().filter(|dir| dir.health().has_failed()).map(|dir| dir.path().display().to_string()).collect()
+    }
+
     /// The ids of the log directories whose disk does not respond.
     pub fn hung_dir_ids(&self) -> Vec<Uuid> {
         let hung = self.log_dirs.dirs().iter().filter(|dir| dir.health().is_hung());
