@@ -11,8 +11,8 @@
 mod sharing;
 mod users;
 
-pub use sharing::default_limit;
-pub use users::{Account, User};
+pub use sharing::{default_limit, room_for_others};
+pub use users::{Account, AccountId, User};
 
 use bytes::Bytes;
 use sharing::SharedPool;
@@ -186,6 +186,11 @@ impl Budget {
     /// The account of `user`; `None` unless this is a budget of client state. Takes a lock.
     pub fn account(&self, user: &User) -> Option<Arc<Account>> {
         self.shared().map(|(shared, _)| shared.accounts.of(user))
+    }
+
+    /// The account with this id, if it is still in use. Takes a lock.
+    pub fn account_by_id(&self, id: AccountId) -> Option<Arc<Account>> {
+        self.shared()?.0.accounts.by_id(id)
     }
 
     /// The limit, in bytes. That of a kind of state falls as the other kinds grow.

@@ -1,6 +1,7 @@
 //! What a log knows of its idempotent producers (`ProducerStateManager`): sequence checks, duplicates, open
 //! transactions. Pure: time is an argument, the snapshot file is written elsewhere.
 
+mod budget;
 mod checks;
 mod entry;
 mod table;
@@ -9,10 +10,10 @@ pub use checks::Checked;
 pub use entry::{ProducerBatch, ProducerEntry};
 
 use crate::appending::verification::Verifications;
-use crate::error::AppendError;
+use budget::Users;
 use corelog_base::invariants::{ENTRIES_CHECKED_MAX, Violation, require};
-use corelog_base::state_budget::{Budget, Charge, Claim};
-use corelog_base::{Instant, Now, Offset, ProducerEpoch, ProducerId, TimestampMs, footprint};
+use corelog_base::state_budget::Charge;
+use corelog_base::{Instant, Now, Offset, ProducerEpoch, ProducerId, TimestampMs};
 use corelog_record::BatchHeader;
 use corelog_record::control::EndTxnMarker;
 use corelog_record::header::sequence_plus;
@@ -21,14 +22,6 @@ use table::ProducerTable;
 
 /// How many of a producer's last batches are kept to recognise repeats.
 pub const BATCHES_KEPT: usize = 5;
-/// The memory of one producer with all its batches.
-const PRODUCER_BYTES: usize = producers_bytes(MANY_PRODUCERS) / MANY_PRODUCERS;
-/// A log with this many producers cannot take the last part of the budget, so a flood of ids spares other partitions.
-const MANY_PRODUCERS: usize = 1_000;
-
-const fn producers_bytes(count: usize) -> usize {
-    footprint::tree(count, size_of::<(i64, usize)>()) + count * footprint::block(size_of::<ProducerEntry>())
-}
 
 /// A transaction that a marker ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +77,7 @@ pub struct Producers {
     ended: BTreeMap<i64, i64>,
     verifying: Verifications,
     charge: Charge,
+    users: Users,
 }
 
 impl Producers {
@@ -130,29 +124,6 @@ impl Producers {
     /// True when there is none.
     pub fn is_empty(&self) -> bool {
         self.entries.len() == 0
-    }
-
-    /// Brings the charge up to date. It does not change while known producers write.
-    pub fn charge_to(&mut self, budget: &Budget) {
-        let bytes = producers_bytes(self.entries.len()) + self.verifying.bytes(self.entries.len());
-        budget.set(&mut self.charge, bytes);
-    }
-
-    /// Whether a client may write as `producer`: it is known, or `budget` has room for it.
-    ///
-    /// # Errors
-    /// [`AppendError::TooManyProducers`].
-    pub fn admit(&self, producer: ProducerId, budget: &Budget) -> Result<(), AppendError> {
-        if self.get(producer).is_some() {
-            return Ok(());
-        }
-        let held = self.charge.bytes();
-        let room = budget.admit(Claim::Growth(held), PRODUCER_BYTES);
-        let room = match held >= MANY_PRODUCERS * PRODUCER_BYTES {
-            true => room.and_then(|()| budget.admit(Claim::New, PRODUCER_BYTES)),
-            false => room,
-        };
-        room.map_err(|_| AppendError::TooManyProducers)
     }
 
     /// Sets an entry, as read from a snapshot.
@@ -214,7 +185,7 @@ impl Producers {
             Some(entry) => Before::Entry(Box::new(entry.clone())),
             None => Before::Unknown(Some((header.producer_epoch(), header.base_sequence()))),
         };
-        let entry = self.entries.get_or_insert_with(producer.0, ProducerEntry::empty);
+        let entry = self.entries.get_or_insert_with(producer.0, || new_entry(&mut self.verifying, producer));
         entry.set_epoch(header.producer_epoch());
         entry.add(batch);
         (entry.last_timestamp, entry.silent_since) = (timestamp, None);
@@ -238,8 +209,8 @@ impl Producers {
     ) -> (Undo, Option<CompletedTxn>) {
         let producer = header.producer_id();
         let before = self.get(producer).cloned().map(Box::new).map_or(Before::Unknown(None), Before::Entry);
+        let entry = self.entries.get_or_insert_with(producer.0, || new_entry(&mut self.verifying, producer));
         self.verifying.written(header);
-        let entry = self.entries.get_or_insert_with(producer.0, ProducerEntry::empty);
         entry.set_epoch(header.producer_epoch());
         entry.coordinator_epoch = marker.coordinator_epoch;
         (entry.last_timestamp, entry.silent_since) = (timestamp, None);
@@ -274,8 +245,15 @@ impl Producers {
             self.open.insert(first.0, producer.0);
         }
         match before {
-            Some(entry) => *self.entries.get_or_insert_with(producer.0, ProducerEntry::empty) = *entry,
-            None => self.entries.remove(producer.0),
+            Some(entry) => {
+                let restored = self.entries.get_or_insert_with(producer.0, || new_entry(&mut self.verifying, producer));
+                // The earlier user was released if the producer has expired meanwhile.
+                *restored = ProducerEntry { user: restored.user, ..*entry };
+            }
+            None => {
+                self.users.release(self.get(producer).and_then(|entry| entry.user));
+                self.entries.remove(producer.0);
+            }
         }
     }
 
@@ -313,9 +291,14 @@ impl Producers {
     pub fn expire(&mut self, now: Instant, expiration_ms: i64) {
         self.entries.retain(|entry| {
             let silent_since = *entry.silent_since.get_or_insert(now);
-            entry.txn_first_offset.is_some() || silent_since.plus_ms(expiration_ms) > now
+            let stays = entry.txn_first_offset.is_some() || silent_since.plus_ms(expiration_ms) > now;
+            if !stays {
+                self.users.release(entry.user);
+            }
+            stays
         });
-        self.verifying.expire(now, expiration_ms);
+        self.verifying.expire(now, expiration_ms, |user| self.users.release(user));
+        self.users.shrink();
     }
 
     /// For batches that were lost before their acknowledgement. A retry of one must not count as a duplicate.
@@ -334,7 +317,7 @@ impl Producers {
 
     /// Voids all guards: under another leader a marker may have been written.
     pub fn forget_verifications(&mut self) {
-        self.verifying.clear();
+        self.verifying.clear(|user| self.users.release(user));
     }
 
     /// Forgets everything.
@@ -342,8 +325,14 @@ impl Producers {
         self.entries = ProducerTable::default();
         self.open.clear();
         self.ended.clear();
-        self.verifying.clear();
+        self.forget_verifications();
+        self.users = Users::default();
     }
+}
+
+/// The entry takes over the user of the producer's verification, so that the id is charged once.
+fn new_entry(verifying: &mut Verifications, producer: ProducerId) -> ProducerEntry {
+    ProducerEntry { user: verifying.user_mut(producer).and_then(Option::take), ..ProducerEntry::empty() }
 }
 
 #[cfg(test)]

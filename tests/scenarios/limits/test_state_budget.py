@@ -106,6 +106,23 @@ def test_a_flood_of_producer_ids_spares_known_producers_and_other_partitions_and
     assert used(broker, "producers") == held
 
 
+def test_a_flood_of_producer_ids_leaves_room_for_another_user_also_after_a_restart(make_broker):
+    broker = start(make_broker, corelog_state_max_bytes=1 << 20)
+    ids = itertools.count()
+    for is_restarted in False, True:
+        if is_restarted:
+            broker.restart()
+        with Connection(broker.address) as flooding, Connection(broker.address) as other:
+            other.socket.close()
+            other.socket = socket.create_connection(flooding.socket.getpeername(), 30, source_address=("127.0.0.2", 0))
+            # The first flood reaches the partition's limit, and the second the node's.
+            for partition in 0, 1:
+                eventually(lambda: produce(other, next(ids), partition=partition) == 0, "the leader")
+                assert any(produce(flooding, next(ids), partition=partition) == THROTTLED for _ in range(3_000))
+            assert [produce(client, next(ids), partition=partition) for client in (flooding, other) for partition in (0, 1)] == [THROTTLED, THROTTLED, 0, 0]
+        eventually(lambda: any("producers" in line and "127.0.0.1" in line for line in broker.read_log().splitlines()), "the warning")
+
+
 def test_sessions_telemetry_and_transactional_ids_stay_within_their_limits(make_broker):
     broker = start(make_broker, corelog_state_max_bytes=1 << 20)
     with Connection(broker.address, client_id=LONG) as connection:

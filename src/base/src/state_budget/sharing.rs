@@ -18,6 +18,11 @@ pub fn default_limit(memory: usize) -> usize {
     (memory / 4).max(memory.saturating_sub(GIB).min(GIB))
 }
 
+/// The bytes of a limit that a user must leave free who has `held` and wants `more`, while `unknown` have no user.
+pub fn room_for_others(held: usize, unknown: usize, more: usize) -> usize {
+    (held + unknown.min(held * UNKNOWN_PER_HELD)).saturating_add(more) / HELD_PER_FREE
+}
+
 /// Aligned so that kinds do not share a cache line.
 #[derive(Debug, Default)]
 #[repr(align(128))]
@@ -58,9 +63,9 @@ impl SharedPool {
     /// The most that `kind` can hold beside what the other kinds hold now.
     pub(super) fn limit(&self, kind: StateKind) -> usize {
         let most = match kind {
-            StateKind::Groups | StateKind::Offsets | StateKind::Transactions => self.bytes,
-            // These have no users, so nothing else makes a flood leave room.
-            StateKind::Producers | StateKind::Share => self.bytes - self.bytes / 4,
+            StateKind::Groups | StateKind::Offsets | StateKind::Producers | StateKind::Transactions => self.bytes,
+            // It has no users, so nothing else makes a flood leave room.
+            StateKind::Share => self.bytes - self.bytes / 4,
             // Caches and queues would fill whatever they could borrow.
             StateKind::FetchSessions | StateKind::Telemetry | StateKind::CoordinatorWrites => self.share(kind),
         };
@@ -89,9 +94,9 @@ impl SharedPool {
 
     /// What must stay free for other users if `account` gets `more` bytes.
     pub(super) fn room_for_others(&self, account: &Account, more: usize) -> usize {
-        let used = self.used(StateKind::Groups) + self.used(StateKind::Offsets) + self.used(StateKind::Transactions);
-        let (held, unknown) = (account.bytes(), used.saturating_sub(self.accounts.bytes()));
-        (held + unknown.min(held * UNKNOWN_PER_HELD)).saturating_add(more) / HELD_PER_FREE
+        let with_users = [StateKind::Groups, StateKind::Offsets, StateKind::Producers, StateKind::Transactions];
+        let used: usize = with_users.into_iter().map(|kind| self.used(kind)).sum();
+        room_for_others(account.bytes(), used.saturating_sub(self.accounts.bytes()), more)
     }
 }
 
@@ -123,14 +128,14 @@ mod tests {
         {
             assert!(flood(all.of(kind), Some("a")).bytes() / each >= count, "{kind:?}");
         }
-        assert!(flood(all.of(Producers), None).bytes() / 240 >= 2_900_000);
+        assert!(flood(all.of(Producers), Some("a")).bytes() / 240 >= 3_400_000);
     }
 
     #[test]
     fn the_user_who_holds_most_is_refused_first_in_every_kind_but_can_update() {
         let all = StateBudget::new(100_000_000);
         let _floods = ["a", "b"].map(|name| flood(all.of(Offsets), Some(name)));
-        for budget in [Groups, Offsets, Transactions].map(|kind| all.of(kind)) {
+        for budget in [Groups, Offsets, Producers, Transactions].map(|kind| all.of(kind)) {
             let admits = |name, claim| budget.admit_for(account(budget, name).as_ref(), claim, 50_000).is_ok();
             assert!(!admits("a", Claim::New) && admits("a", Claim::Update(1)) && admits("c", Claim::New));
         }

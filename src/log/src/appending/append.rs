@@ -14,6 +14,7 @@ use crate::format::txn_index::AbortedTxn;
 use crate::producers::{self, ProducerBatch, Producers, Undo};
 use crate::segment::{BatchMeta, Tail};
 use bytes::{Buf, Bytes};
+use corelog_base::state_budget::AccountId;
 use corelog_base::{Instant, LeaderEpoch, Now, Offset, TimestampMs};
 use corelog_record::control::EndTxnMarker;
 use corelog_record::header::PATCHED_HEAD_LEN;
@@ -131,7 +132,7 @@ impl Log {
         if self.is_offline() {
             return Err(AppendError::Offline);
         }
-        let Checked { batches: mut incoming, origin, verification } = checked;
+        let Checked { batches: mut incoming, origin, verification, user } = checked;
         // A retry needs no room, and refusing it could make its producer write it twice.
         let is_retry = |batch: &Incoming| origin == AppendOrigin::Client && self.producers.is_repeat(&batch.header);
         if self.health.is_full() && !incoming.iter().any(is_retry) {
@@ -141,14 +142,17 @@ impl Log {
         if total > self.config.segment_bytes as usize {
             return Err(AppendError::LargerThanSegment { size: total, max: self.config.segment_bytes });
         }
-        if origin == AppendOrigin::Client {
-            for batch in incoming.iter().filter(|batch| batch.header.has_producer()) {
-                self.producers.admit(batch.header.producer_id(), &self.config.producer_budget)?;
+        // A client sends exactly one batch.
+        let new_producer = match incoming.first() {
+            Some(batch) if origin == AppendOrigin::Client && batch.header.has_producer() => {
+                self.producers.admit(batch.header.producer_id(), user, &self.config.producer_budget)?
             }
-        }
+            _ => None,
+        };
         if verification != Verification::Off {
             let verified = check_verified(&mut self.producers, &incoming, verification, now.mono);
             self.charge_producers();
+            self.producers.attribute(new_producer.as_ref());
             verified?;
         }
         if let Some(original) = check_producers(&self.producers, &incoming, origin)? {
@@ -164,6 +168,7 @@ impl Log {
             }
             self.accept(&batch.header, parts, batch.validated.max_timestamp, batch.marker, now);
         }
+        self.producers.attribute(new_producer.as_ref());
         self.check_invariants();
         Ok(AppendInfo {
             first_offset,
@@ -180,10 +185,11 @@ impl Log {
     ///
     /// # Errors
     /// INVALID_PRODUCER_EPOCH, [`AppendError::TooManyProducers`].
-    pub fn begin_verification(&mut self, seen: Seen) -> Result<Option<Guard>, AppendError> {
-        self.producers.admit(seen.producer, &self.config.producer_budget)?;
+    pub fn begin_verification(&mut self, seen: Seen, user: Option<AccountId>) -> Result<Option<Guard>, AppendError> {
+        let new_producer = self.producers.admit(seen.producer, user, &self.config.producer_budget)?;
         let guard = self.producers.begin_verification(seen);
         self.charge_producers();
+        self.producers.attribute(new_producer.as_ref());
         guard
     }
 

@@ -10,6 +10,7 @@ use crate::config::LogConfig;
 use crate::core::Log;
 use crate::error::AppendError;
 use bytes::Bytes;
+use corelog_base::state_budget::AccountId;
 use corelog_base::{LeaderEpoch, TimestampMs};
 use corelog_record::{BatchView, batches};
 use std::sync::Arc;
@@ -19,6 +20,7 @@ pub struct Checked {
     pub(crate) batches: Vec<Incoming>,
     pub(crate) origin: AppendOrigin,
     pub(crate) verification: Verification,
+    pub(crate) user: Option<AccountId>,
 }
 
 impl Checked {
@@ -26,6 +28,12 @@ impl Checked {
     #[must_use]
     pub fn verified(self, verification: Verification) -> Self {
         Self { verification, ..self }
+    }
+
+    /// `user` is charged if the producer id is new to the log.
+    #[must_use]
+    pub fn sent_by(self, user: Option<AccountId>) -> Self {
+        Self { user, ..self }
     }
 
     /// The schemas of a client's batch that the topic wants validated. The log does not know which are registered.
@@ -90,5 +98,5 @@ pub(crate) fn check(records: &Bytes, terms: Terms, config: &LogConfig) -> Result
     if incoming.is_empty() {
         return Err(AppendError::NotOneBatch(0).into());
     }
-    Ok(Checked { batches: incoming, origin: terms.origin, verification: Verification::Off })
+    Ok(Checked { batches: incoming, origin: terms.origin, verification: Verification::Off, user: None })
 }

@@ -7,6 +7,7 @@
 
 use crate::error::AppendError;
 use crate::producers::ProducerEntry;
+use corelog_base::state_budget::AccountId;
 use corelog_base::{Instant, ProducerEpoch, ProducerId, footprint};
 use corelog_record::BatchHeader;
 use std::collections::HashMap;
@@ -50,6 +51,8 @@ struct Verifying {
     epoch: ProducerEpoch,
     lowest_sequence: i32,
     since: Instant,
+    /// Who is charged for the producer id while the log has no entry for it.
+    user: Option<AccountId>,
     raises_epochs: bool,
 }
 
@@ -70,6 +73,7 @@ impl Verifications {
                 epoch: seen.epoch,
                 lowest_sequence: seen.sequence,
                 since: seen.at,
+                user: None,
                 raises_epochs: seen.raises_epochs,
             }
         });
@@ -117,14 +121,19 @@ impl Verifications {
         self.by_producer.len().saturating_sub(known) * footprint::slot(size_of::<(i64, Verifying)>())
     }
 
-    /// Forgets all attempts; their guards stay used.
-    pub(crate) fn clear(&mut self) {
-        self.by_producer.clear();
+    pub(crate) fn user_mut(&mut self, producer: ProducerId) -> Option<&mut Option<AccountId>> {
+        self.by_producer.get_mut(&producer.0).map(|v| &mut v.user)
     }
 
-    /// Forgets attempts nobody came back to.
-    pub(crate) fn expire(&mut self, now: Instant, expiration_ms: i64) {
-        self.by_producer.retain(|_, v| v.since.plus_ms(expiration_ms) > now);
+    /// Forgets all attempts, and releases their users. Their guards stay used.
+    pub(crate) fn clear(&mut self, release: impl FnMut(Option<AccountId>)) {
+        self.by_producer.drain().map(|(_, v)| v.user).for_each(release);
+    }
+
+    /// Forgets attempts nobody came back to, and releases their users.
+    pub(crate) fn expire(&mut self, now: Instant, expiration_ms: i64, release: impl FnMut(Option<AccountId>)) {
+        let expired = self.by_producer.extract_if(|_, v| v.since.plus_ms(expiration_ms) <= now);
+        expired.map(|(_, v)| v.user).for_each(release);
         footprint::shrink(&mut self.by_producer);
     }
 }

@@ -81,7 +81,15 @@ pub fn entries(bytes: &[u8]) -> Option<Vec<(ProducerId, ProducerEntry)>> {
         let silent_since = None;
         found.push((
             id,
-            ProducerEntry { epoch, batches, coordinator_epoch, last_timestamp, txn_first_offset, silent_since },
+            ProducerEntry {
+                epoch,
+                batches,
+                coordinator_epoch,
+                last_timestamp,
+                txn_first_offset,
+                silent_since,
+                user: None,
+            },
         ));
     }
     Some(found)
@@ -107,6 +115,7 @@ mod tests {
                 last_timestamp: TimestampMs(5000),
                 txn_first_offset: (i == 2).then_some(Offset(90)),
                 silent_since: None,
+                user: None,
             };
             producers.load(ProducerId(1000 + i64::from(i)), entry);
         }

@@ -2,6 +2,7 @@
 
 use super::BATCHES_KEPT;
 use arrayvec::ArrayVec;
+use corelog_base::state_budget::AccountId;
 use corelog_base::{Instant, Offset, ProducerEpoch, TimestampMs};
 
 /// One batch of a producer.
@@ -45,6 +46,8 @@ pub struct ProducerEntry {
     pub txn_first_offset: Option<Offset>,
     /// Since when it has been silent; none where it wrote since that was last looked at.
     pub silent_since: Option<Instant>,
+    /// Who is charged for it. It is not stored, so a loaded or replicated producer has none.
+    pub user: Option<AccountId>,
 }
 
 impl ProducerEntry {
@@ -56,6 +59,7 @@ impl ProducerEntry {
             last_timestamp: TimestampMs::NONE,
             txn_first_offset: None,
             silent_since: None,
+            user: None,
         }
     }
 

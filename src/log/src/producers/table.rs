@@ -34,7 +34,7 @@ impl<T> ProducerTable<T> {
         }
     }
 
-    pub fn get_or_insert_with(&mut self, id: i64, new: impl Fn() -> T) -> &mut T {
+    pub fn get_or_insert_with(&mut self, id: i64, mut new: impl FnMut() -> T) -> &mut T {
         self.others.extend(self.first.take_if(|(first, _)| id < *first));
         match self.first.get_or_insert_with(|| (id, Box::new(new()))) {
             (first, entry) if *first == id => entry,

@@ -1,5 +1,6 @@
 use super::*;
 use crate::appending::append::AppendOrigin;
+use crate::error::AppendError;
 use corelog_record::BatchBuilder;
 
 fn batch(id: i64, epoch: i16, sequence: i32, count: i32) -> bytes::Bytes {

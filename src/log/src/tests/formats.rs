@@ -177,6 +177,7 @@ fn a_snapshot_is_as_the_tables_say() {
         last_timestamp: TimestampMs(5000),
         txn_first_offset: Some(Offset(90)),
         silent_since: None,
+        user: None,
     };
     let mut producers = Producers::default();
     producers.load(ProducerId(77), entry);

@@ -12,6 +12,7 @@ mod lost_ids;
 pub(crate) mod many;
 mod mend;
 mod model;
+mod producer_budget;
 mod read;
 mod recovery;
 mod recreate;

@@ -10,7 +10,7 @@ use crate::shard::fetch_session::ImplicitSession;
 use crate::shard::replication::{FollowerPipeline, FollowerSession};
 use corelog_base::logging::REQUEST;
 use corelog_base::request_budget::MemoryAccount;
-use corelog_base::state_budget::User;
+use corelog_base::state_budget::{Account, AccountId, StateKind, User};
 use corelog_base::{BrokerId, ErrorCode, Now};
 use corelog_config::SecurityProtocol;
 use corelog_protocol::{ApiKey, Message, Str};
@@ -57,6 +57,8 @@ pub struct ConnectionInfo {
     pub software_count: Cell<Option<Rc<()>>>,
     /// Who the client is; `User:ANONYMOUS` on a PLAINTEXT listener.
     pub principal: RefCell<Principal>,
+    /// Keeps its user's account open. The id is a copy, because other cores write to the account.
+    pub account: RefCell<Option<(AccountId, Arc<Account>)>>,
     /// The listener's security protocol.
     pub security_protocol: SecurityProtocol,
     /// Its authentication, on a listener with SASL.
@@ -119,6 +121,7 @@ impl ConnectionInfo {
             principal: RefCell::new(principal),
             software: RefCell::default(),
             software_count: Cell::default(),
+            account: RefCell::default(),
             sasl: None,
             ending: Ending::default(),
             traffic: Traffic::default(),
@@ -233,6 +236,16 @@ impl RequestContext {
             true => User::Address(self.connection.peer.ip().to_canonical()),
             false => User::Principal(principal.to_shared()),
         }
+    }
+
+    /// The account of [`state_user`](Self::state_user), which is looked up once per connection.
+    pub fn account_id(&self) -> Option<AccountId> {
+        let mut known = self.connection.account.borrow_mut();
+        if known.is_none() {
+            let account = self.shard.shared.state_budget.of(StateKind::Producers).account(&self.state_user())?;
+            *known = Some((account.id(), account));
+        }
+        known.as_ref().map(|(id, _)| *id)
     }
 
     /// The client's id or the empty string, as Kafka logs it.

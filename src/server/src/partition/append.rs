@@ -111,7 +111,7 @@ impl Partition {
             return Appending::failed(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower));
         }
         let epoch = state.leader_epoch();
-        match state.log.append_checked(checked.verified(ask.verification), epoch, now) {
+        match state.log.append_checked(checked.verified(ask.verification).sent_by(ask.user), epoch, now) {
             Ok(info) => {
                 let required = info.last_offset.plus(1);
                 let outcome = outcome(&info);

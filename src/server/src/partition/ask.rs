@@ -1,6 +1,7 @@
 //! What is asked of a partition, and what it answers: plain values that may cross cores.
 
 use bytes::Bytes;
+use corelog_base::state_budget::AccountId;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
 use corelog_log::gaps::Compaction;
 use corelog_log::{FileRange, Guard, Verification};
@@ -41,6 +42,8 @@ pub struct AppendAsk {
     pub version: i16,
     /// Whether the transaction coordinator knows of the batch's transaction.
     pub verification: Verification,
+    /// Who is charged if the producer id is new to the partition.
+    pub user: Option<AccountId>,
     /// The request has used up its time on this core, so the batch is queued.
     pub is_deferred: bool,
     /// The most records that an error names.

@@ -61,6 +61,7 @@ pub use transfer::DetachedPartition;
 pub use watch::{Watch, Watches};
 
 use corelog_base::local::Event;
+use corelog_base::state_budget::AccountId;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset, TimestampMs, TopicIdPartition, TopicPartition};
 use corelog_log::{Guard, Log, LogConfig, Seen};
 use corelog_metadata::PartitionRegistration;
@@ -237,10 +238,10 @@ impl Partition {
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER, INVALID_PRODUCER_EPOCH.
-    pub fn begin_verification(&self, seen: Seen) -> Result<Option<Guard>, ErrorCode> {
+    pub fn begin_verification(&self, seen: Seen, user: Option<AccountId>) -> Result<Option<Guard>, ErrorCode> {
         let mut state = self.state.borrow_mut();
         state.check_leader(LeaderEpoch::UNKNOWN)?;
-        state.log.begin_verification(seen).map_err(|error| error::append_code(&error))
+        state.log.begin_verification(seen, user).map_err(|error| error::append_code(&error))
     }
 
     /// The first offset there still is.

@@ -39,6 +39,7 @@ pub(super) fn ask(acks: RequiredAcks) -> AppendAsk {
     let mut batch = BatchBuilder::new(Offset(0));
     batch.append(now().wall, None, Some(b"value"), &[]);
     AppendAsk {
+        user: None,
         is_deferred: false,
         record_errors_max: u16::MAX,
         records: batch.build(),

@@ -133,6 +133,7 @@ impl Appends {
             deadline: ctx.now.mono.plus_ms(i64::from(request.timeout_ms)),
             version: ctx.api_version,
             verification: id.map_or(Verification::Off, |_| in_transaction::verification(ctx)),
+            user: ctx.account_id(),
             is_deferred: false,
             record_errors_max: 0,
         };

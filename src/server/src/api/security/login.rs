@@ -102,6 +102,7 @@ impl<'a> Login<'a> {
         let principal = identity.principal.clone();
         let lifetime_ms = session.complete(identity, self.shard.now())?;
         self.connection.principal.replace(principal);
+        self.connection.account.take();
         self.shard.authentication.count(&self.connection.listener, event);
         Ok(lifetime_ms)
     }

@@ -111,8 +111,9 @@ async fn make_sure(
     }
     let who = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let raises_epochs = kind == AddKind::Implicit;
+    let user = ctx.account_id();
     let begun = ctx.shard.call(ctx.shard.placement.owner_of(&id), move |owner| async move {
-        begin_verification(&owner, &id, who, raises_epochs)
+        begin_verification(&owner, &id, who, raises_epochs, user)
     });
     let guard = match begun.await.map_err(|_| Close::Stopping)? {
         Ok(None) => return Ok(Ok(Verification::Given(None))),

@@ -6,6 +6,7 @@ use super::{coordination_timeout, remote_leader, within};
 use crate::shard::coordination::coordinators::{Coordinators, Family, Hosted, coordinator_config};
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::join_all;
+use corelog_base::state_budget::AccountId;
 use corelog_base::topic::{GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC};
 use corelog_base::{BrokerId, ErrorCode, Instant, ProducerEpoch, ProducerId, TopicIdPartition, TopicPartition};
 use corelog_config::LiveSettings;
@@ -205,7 +206,8 @@ pub fn begin_verification(
     id: &TopicIdPartition,
     (producer, epoch): (ProducerId, ProducerEpoch),
     raises_epochs: bool,
+    user: Option<AccountId>,
 ) -> Result<Option<Guard>, ErrorCode> {
     let partition = shard.partition(id).ok_or_else(|| shard.why_absent(id))?;
-    partition.begin_verification(Seen { producer, epoch, sequence: -1, at: shard.now().mono, raises_epochs })
+    partition.begin_verification(Seen { producer, epoch, sequence: -1, at: shard.now().mono, raises_epochs }, user)
 }
