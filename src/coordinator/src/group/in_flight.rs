@@ -118,6 +118,9 @@ impl Groups {
     }
 
     pub(super) fn append_as(&mut self, batch: Batch, records: Vec<Record>, then: Then, fx: &mut Effects) {
+        if let Then::Commit(commit) | Then::Pending(_, commit) = &then {
+            self.spare_from_deletions(commit);
+        }
         self.last_append.0 += 1;
         let about = then.about();
         fx.appends.push(Append { id: self.last_append, batch, records, about });

@@ -1,11 +1,12 @@
 //! Writes the tombstones for the offsets of deleted topics, a few in each step.
 
-use crate::group::in_flight::Then;
+use crate::group::in_flight::{Commit, Then};
 use crate::group::offsets::committed::{Key, TopicOffsets};
 use crate::group::request::Request;
 use crate::group::timers::Timer;
 use crate::group::{Groups, Step};
-use corelog_base::Uuid;
+use corelog_base::state_budget::{Charge, StateBudget, StateKind};
+use corelog_base::{Uuid, footprint};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -18,13 +19,25 @@ pub(in crate::group) struct DeletedTopic {
     ids: Vec<Uuid>,
     /// Earlier groups are done.
     next_group: Option<Arc<str>>,
-    /// Groups that had their tombstones written early, before a commit.
+    /// Groups that had their tombstones written early, before a commit, or that have committed since the deletion.
     finished_groups: BTreeSet<Arc<str>>,
+    /// The memory of `finished_groups`. It counts as offsets, so new commits are refused before it outgrows the budget.
+    charge: Charge,
     /// Offsets that a commit for a new topic of this name is about to replace. A tombstone would remove that commit.
     replaced: BTreeSet<Key>,
 }
 
 impl DeletedTopic {
+    /// Spares `group` any further tombstones. Returns false if it was finished already.
+    fn finish(&mut self, group: &Arc<str>, budget: &StateBudget) -> bool {
+        let is_new = self.finished_groups.insert(group.clone());
+        if is_new {
+            let bytes = self.charge.bytes() + footprint::slot(size_of::<Arc<str>>()) + footprint::text(group);
+            budget.of(StateKind::Offsets).set(&mut self.charge, bytes);
+        }
+        is_new
+    }
+
     /// Whether an offset that was committed with this topic id is to be removed.
     fn covers(&self, id: Uuid) -> bool {
         id.is_zero() || self.ids.contains(&id)
@@ -45,6 +58,7 @@ impl Groups {
             topic.ids.push(*id);
             topic.next_group = None;
             topic.finished_groups.clear();
+            topic.charge = Charge::default();
             topic.replaced.clear();
         }
         self.remove_unfinished_commits(step);
@@ -119,11 +133,24 @@ impl Groups {
     fn finish_deletion(&mut self, group: &str, name: &str, step: &mut Step) {
         let Some(topic) = self.deleted_topics.get_mut(name) else { return };
         let (group, name): (Arc<str>, Arc<str>) = (group.into(), name.into());
-        if topic.finished_groups.insert(group.clone())
-            && let Some(offsets) = self.offsets.partitions(&group, &name)
+        if let Some(offsets) = self.offsets.partitions(&group, &name)
+            && topic.finish(&group, &self.budget)
         {
             let keys = topic.keys_to_remove(&group, &name, offsets).collect();
             self.remove_offsets(keys, step);
+        }
+    }
+
+    /// No tombstone may follow an accepted commit, even if its group had no offsets in the deleted topic yet.
+    pub(in crate::group) fn spare_from_deletions(&mut self, commit: &Commit) {
+        if self.deleted_topics.is_empty() {
+            return;
+        }
+        // One with a record offset is a loaded offset that is written again.
+        for (name, ..) in commit.entries.iter().filter(|it| it.2.record_offset.0 < 0) {
+            if let Some(topic) = self.deleted_topics.get_mut(name) {
+                topic.finish(&commit.group, &self.budget);
+            }
         }
     }
 

@@ -224,3 +224,30 @@ fn a_known_member_can_overdraw_the_budget() {
     assert_eq!(w.join_error(join_request("")), Some(CoordinatorNotAvailable));
     assert_eq!(w.join_error(with_metadata(&ids[1], 1_000)), Option::None);
 }
+
+#[test]
+fn a_deleted_topic_remembers_no_refused_commit_and_is_charged_for_accepted_ones() {
+    let mut w = world();
+    let budget = w.limit(100 << 20, StateKind::Offsets);
+    (0..1_000).for_each(|group| drop(w.commit_to(&format!("a{group}"), [0])));
+    let id = World::commit_request("", -1, 0).topics[0].topic_id;
+    w.step(|groups, step| groups.topics_deleted(&[("t".into(), id)], step));
+    let before = budget.used();
+    let groups = || (0..100).map(|group| format!("z{group:0200}"));
+    for group in groups() {
+        let mut request = World::commit_request("unknown", 1, 5);
+        request.group_id = group.into();
+        let token = w.commit_v(9, request);
+        assert_eq!(w.committed(token), Some(GroupIdNotFound.code()));
+    }
+    assert_eq!(budget.used(), before);
+    for group in groups() {
+        w.commit_to(&group, [0]);
+        w.ask(Request::Delete(vec![group.into()]));
+    }
+    assert!(budget.used() > before + 100 * 200);
+    w.commit("", -1, 6);
+    (0..10).for_each(|_| w.pass(10));
+    assert_eq!((w.offset(), w.groups.offsets.len()), (6, 1));
+    assert!(budget.used() < 1_000);
+}
