@@ -10,7 +10,7 @@ use corelog_base::footprint::{self, block, slot, text, tree};
 use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::Charge;
 use corelog_base::{ErrorCode, Now};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 /// The protocol type of ordinary consumers; only theirs the broker can look into.
@@ -410,7 +410,8 @@ impl ClassicGroup {
             return Some(BTreeSet::new());
         }
         let name = self.protocol_name.as_deref()?;
-        let mut topics = BTreeSet::new();
+        // Subscriptions overlap, so only the different names are decoded and sorted.
+        let mut topics = HashSet::new();
         let (mut previous, mut bytes_read): (&[u8], usize) = (&[], 0);
         for member in self.members.values() {
             let list = super::subscription::topic_list(member.metadata(name)?)?;
@@ -422,15 +423,13 @@ impl ClassicGroup {
                 return None;
             }
             for topic in super::subscription::topics(list) {
-                if !topics.contains(&*topic) {
-                    topics.insert(topic.into_owned());
-                }
+                topics.insert(topic);
                 if topics.len() > SUBSCRIPTION_TOPICS_MAX {
                     return None;
                 }
             }
         }
-        Some(topics)
+        Some(topics.into_iter().map(|name| String::from_utf8_lossy(name).into_owned()).collect())
     }
 
     /// True when offsets of `topic` must not go while the group lives.

@@ -1,7 +1,5 @@
 //! The one thing the broker reads of a consumer's opaque metadata: the topics it wants.
 
-use std::borrow::Cow;
-
 /// The encoded topic names of a `consumer` protocol subscription, whatever its version; `None` when unreadable.
 /// Members with equal subscriptions have equal lists, although the rest of their metadata differs.
 pub fn topic_list(metadata: &[u8]) -> Option<&[u8]> {
@@ -17,8 +15,8 @@ pub fn topic_list(metadata: &[u8]) -> Option<&[u8]> {
 }
 
 /// The names in a [`topic_list`].
-pub fn topics(mut list: &[u8]) -> impl Iterator<Item = Cow<'_, str>> {
-    std::iter::from_fn(move || next_topic(&mut list).map(String::from_utf8_lossy))
+pub fn topics(mut list: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || next_topic(&mut list))
 }
 
 fn next_topic<'a>(list: &mut &'a [u8]) -> Option<&'a [u8]> {

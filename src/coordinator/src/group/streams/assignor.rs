@@ -7,10 +7,14 @@ use super::process::Process;
 use super::tasks::{TaskSets, Tasks};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A task: subtopology and partition number.
 pub type Task = (Arc<str>, i32);
+
+/// A task's position among all tasks in order. The assignor works on these, so it compares and hashes no names.
+pub type TaskIndex = usize;
 
 /// A member as the assignor sees it.
 pub struct Candidate<'a> {
@@ -49,12 +53,62 @@ impl Quota {
     }
 }
 
+/// All tasks of a topology.
+#[derive(Default)]
+struct TaskTable<'a> {
+    tasks: Vec<Task>,
+    stateful: Vec<TaskIndex>,
+    by_subtopology: HashMap<&'a str, Range<TaskIndex>>,
+}
+
+impl<'a> TaskTable<'a> {
+    fn new(subtopologies: &'a BTreeMap<Arc<str>, ConfiguredSubtopology>) -> Self {
+        let mut table = Self::default();
+        for (id, subtopology) in subtopologies {
+            let first = table.tasks.len();
+            table.tasks.extend((0..subtopology.tasks).map(|partition| (id.clone(), partition)));
+            table.by_subtopology.insert(id, first..table.tasks.len());
+            if subtopology.is_stateful {
+                table.stateful.extend(first..table.tasks.len());
+            }
+        }
+        table
+    }
+
+    /// Maps a partition of `subtopology` to its task, if the topology has that.
+    fn finder(&self, subtopology: &str) -> impl Fn(&i32) -> Option<TaskIndex> + use<> {
+        let all = self.by_subtopology.get(subtopology).cloned().unwrap_or_default();
+        move |partition| all.clone().nth(usize::try_from(*partition).ok()?)
+    }
+
+    fn indexes(&self, tasks: &TaskSets) -> impl Iterator<Item = TaskIndex> {
+        tasks.iter().flat_map(|(subtopology, partitions)| partitions.iter().filter_map(self.finder(subtopology)))
+    }
+
+    /// As the partitions were spread by ranges, equal numbers come together.
+    fn by_partition(&self, mut tasks: Vec<TaskIndex>) -> Vec<TaskIndex> {
+        tasks.sort_by_key(|task| self.tasks[*task].1);
+        tasks
+    }
+}
+
+/// A member with the state of a task. At equal load a standby comes first, and then the state with the least to restore.
+#[derive(Clone, Copy)]
+struct LocalState {
+    place: Place,
+    is_standby: bool,
+    offset: i64,
+}
+
 struct Assignment {
     processes: Vec<Process>,
     active: Quota,
     all: Quota,
-    had_active: HashMap<Task, Place>,
-    has_state: HashMap<Task, Vec<Place>>,
+    // By task.
+    had_active: Vec<Option<Place>>,
+    has_state: Vec<Vec<LocalState>>,
+    /// The processes that have got it, in any role.
+    holders: Vec<Vec<usize>>,
 }
 
 /// The target of each member.
@@ -63,163 +117,124 @@ pub fn assign(
     subtopologies: &BTreeMap<Arc<str>, ConfiguredSubtopology>,
     standbys: usize,
 ) -> BTreeMap<Arc<str>, Tasks> {
-    let tasks = |stateful_only: bool| {
-        let wanted = subtopologies.iter().filter(move |(_, s)| s.is_stateful || !stateful_only);
-        wanted.flat_map(|(id, s)| (0..s.tasks).map(|partition| (id.clone(), partition))).collect::<Vec<Task>>()
-    };
-    let (active, stateful) = (tasks(false), tasks(true));
-    let mut assignment = Assignment::new(members, active.len(), stateful.len().saturating_mul(standbys));
+    let table = TaskTable::new(subtopologies);
+    let mut assignment = Assignment::new(members, &table, standbys);
     if !members.is_empty() {
-        assignment.give_active(active);
+        assignment.give_active(table.by_partition((0..table.tasks.len()).collect()));
         if standbys > 0 {
-            assignment.give_standby(stateful, standbys);
+            assignment.give_standby(table.by_partition(table.stateful.clone()), standbys);
         }
     }
-    assignment.into_targets()
+    assignment.processes.into_iter().flat_map(|process| process.into_targets(&table.tasks)).collect()
 }
 
 impl Assignment {
-    fn new(members: &[Candidate], active: usize, standby: usize) -> Self {
+    fn new(members: &[Candidate], table: &TaskTable, standbys: usize) -> Self {
         let mut by_process: BTreeMap<&Arc<str>, Vec<&Candidate>> = BTreeMap::new();
         for member in members {
             by_process.entry(&member.process).or_default().push(member);
         }
-        let mut had_active = HashMap::new();
-        let mut ranked = Vec::new();
-        let mut processes = Vec::with_capacity(by_process.len());
+        let count = table.tasks.len();
+        let mut assignment = Self {
+            processes: Vec::with_capacity(by_process.len()),
+            active: Quota::new(count, members.len()),
+            all: Quota::new(count + table.stateful.len().saturating_mul(standbys), members.len()),
+            had_active: vec![None; count],
+            has_state: vec![Vec::new(); count],
+            holders: vec![Vec::new(); count],
+        };
         for (at, members) in by_process.values().enumerate() {
-            for (place, member) in members.iter().enumerate() {
-                for task in each(&member.before.active) {
-                    had_active.insert(task, (at, place));
-                }
-                for task in each(&member.before.standby) {
-                    let reported = member.local_state.binary_search_by(|(it, _)| it.cmp(&task));
-                    ranked.push(((true, reported.map_or(0, |index| member.local_state[index].1)), task, (at, place)));
-                }
-                ranked.extend(
-                    member.local_state.iter().map(|(task, offset)| ((false, *offset), task.clone(), (at, place))),
-                );
+            for (index, member) in members.iter().enumerate() {
+                assignment.note_previous(member, (at, index), table);
             }
-            processes.push(Process::new(members.iter().map(|member| member.id.clone())));
+            assignment.processes.push(Process::new(members.iter().map(|member| member.id.clone())));
         }
-        // At equal load a standby comes first, and then the state with the least to restore.
-        ranked.sort_by_key(|(rank, ..)| Reverse(*rank));
-        let mut has_state: HashMap<Task, Vec<Place>> = HashMap::new();
-        for (_, task, place) in ranked {
-            has_state.entry(task).or_default().push(place);
+        assignment
+    }
+
+    fn note_previous(&mut self, member: &Candidate, place: Place, table: &TaskTable) {
+        table.indexes(&member.before.active).for_each(|task| self.had_active[task] = Some(place));
+        for task in table.indexes(&member.before.standby) {
+            self.has_state[task].push(LocalState { place, is_standby: true, offset: 0 });
         }
-        Self {
-            processes,
-            active: Quota::new(active, members.len()),
-            all: Quota::new(active + standby, members.len()),
-            had_active,
-            has_state,
+        for ((subtopology, partition), offset) in member.local_state {
+            let Some(task) = table.finder(subtopology)(partition) else { continue };
+            match self.has_state[task].last_mut() {
+                Some(standby) if standby.place == place => standby.offset = *offset,
+                _ => self.has_state[task].push(LocalState { place, is_standby: false, offset: *offset }),
+            }
         }
     }
 
-    fn give_active(&mut self, mut tasks: Vec<Task>) {
-        // As the partitions were spread by ranges, equal numbers come together.
-        tasks.sort_unstable_by(|a, b| (a.1, &a.0).cmp(&(b.1, &b.0)));
-        tasks.retain(|task| !self.give_back(task, self.had_active.get(task).copied()));
-        tasks.retain(|task| !self.give_back(task, self.least_loaded(self.has_state.get(task))));
+    fn give_active(&mut self, mut tasks: Vec<TaskIndex>) {
+        tasks.retain(|&task| !self.give_back(task, self.had_active[task], true));
+        tasks.retain(|&task| !self.give_back(task, self.least_loaded_with_state(task), true));
         tasks.sort_unstable();
-        let mut queue: BTreeSet<(u64, usize)> = self.queue();
-        for task in tasks {
-            let Some((_, at)) = queue.pop_first() else { return };
-            if let Some(process) = self.processes.get_mut(at) {
-                let count = process.give_to_least_loaded(task, true);
-                self.active.reached(count);
-                self.all.reached(count);
-                queue.insert((self.load(at), at));
-            }
-        }
+        self.give_to_least_loaded(tasks.into_iter().map(|task| (task, 1)), true);
     }
 
-    /// True where the member at `place` has got the active task again.
-    fn give_back(&mut self, task: &Task, place: Option<Place>) -> bool {
-        let Some((at, member)) = place else { return false };
-        let Some(process) = self.processes.get_mut(at) else { return false };
-        if process.count_of(member) >= self.active.each {
-            return false;
-        }
-        let count = process.give(member, task.clone(), true);
-        self.active.reached(count);
-        self.all.reached(count);
-        true
-    }
-
-    fn give_standby(&mut self, mut tasks: Vec<Task>, standbys: usize) {
-        tasks.sort_unstable_by(|a, b| (b.1, &b.0).cmp(&(a.1, &a.0)));
-        let mut left: Vec<(Task, usize)> = Vec::new();
-        for task in tasks {
-            let stayed = (0..standbys).take_while(|_| self.keep_standby(&task)).count();
+    fn give_standby(&mut self, tasks: Vec<TaskIndex>, standbys: usize) {
+        let mut left = Vec::new();
+        for task in tasks.into_iter().rev() {
+            let stayed = (0..standbys).take_while(|_| self.keep_standby(task)).count();
             if stayed < standbys {
                 left.push((task, standbys - stayed));
             }
         }
-        left.sort_unstable_by(|a, b| b.0.cmp(&a.0));
-        let mut queue = self.queue();
-        for (task, count) in left {
-            for _ in 0..count {
-                // No process without the task: there are fewer processes than replicas.
-                let Some(next) = queue.iter().find(|(_, at)| !self.has(*at, &task)).copied() else { break };
-                queue.remove(&next);
-                if let Some(process) = self.processes.get_mut(next.1) {
-                    let count = process.give_to_least_loaded(task.clone(), false);
-                    self.all.reached(count);
-                }
-                queue.insert((self.load(next.1), next.1));
-            }
-        }
+        left.sort_unstable();
+        self.give_to_least_loaded(left.into_iter().rev(), false);
     }
 
     /// One more replica to who had the task: the member it was active on, else one that followed it.
-    fn keep_standby(&mut self, task: &Task) -> bool {
-        let had_active = self.had_active.get(task).copied();
-        let followed = self
-            .has_state
-            .get(task)
-            .map(|places| places.iter().copied().filter(|(at, _)| !self.has(*at, task)).collect::<Vec<Place>>());
-        for place in [had_active, self.least_loaded(followed.as_ref())].into_iter().flatten() {
-            let (at, member) = place;
-            if self.has(at, task) {
-                continue;
-            }
-            let Some(process) = self.processes.get_mut(at) else { continue };
-            if process.count_of(member) < self.all.each {
-                let count = process.give(member, task.clone(), false);
-                self.all.reached(count);
-                return true;
+    fn keep_standby(&mut self, task: TaskIndex) -> bool {
+        self.give_back(task, self.had_active[task], false)
+            || self.give_back(task, self.least_loaded_with_state(task), false)
+    }
+
+    /// True where the member at `place` has got the task again.
+    fn give_back(&mut self, task: TaskIndex, place: Option<Place>, is_active: bool) -> bool {
+        let Some((at, member)) = place else { return false };
+        let quota = if is_active { self.active.each } else { self.all.each };
+        let has_room = !self.has(at, task) && self.processes[at].count_of(member) < quota;
+        if has_room {
+            self.give(task, (at, member), is_active);
+        }
+        has_room
+    }
+
+    /// Gives each task to so many more processes.
+    fn give_to_least_loaded(&mut self, tasks: impl Iterator<Item = (TaskIndex, usize)>, is_active: bool) {
+        let mut queue: BTreeSet<(u64, usize)> = self.processes.iter().map(Process::load).zip(0..).collect();
+        for (task, count) in tasks {
+            for _ in 0..count {
+                // No process without the task: there are fewer processes than replicas.
+                let Some(&(load, at)) = queue.iter().find(|(_, at)| !self.has(*at, task)) else { break };
+                queue.remove(&(load, at));
+                self.give(task, (at, self.processes[at].least_loaded()), is_active);
+                queue.insert((self.processes[at].load(), at));
             }
         }
-        false
     }
 
-    fn has(&self, at: usize, task: &Task) -> bool {
-        self.processes.get(at).is_some_and(|process| process.has(task))
+    fn give(&mut self, task: TaskIndex, (at, member): Place, is_active: bool) {
+        self.holders[task].push(at);
+        let count = self.processes[at].give(member, task, is_active);
+        if is_active {
+            self.active.reached(count);
+        }
+        self.all.reached(count);
     }
 
-    fn load(&self, at: usize) -> u64 {
-        self.processes.get(at).map_or(0, Process::load)
+    fn has(&self, at: usize, task: TaskIndex) -> bool {
+        self.holders[task].contains(&at)
     }
 
-    fn least_loaded(&self, places: Option<&Vec<Place>>) -> Option<Place> {
-        let load = |(at, member): &Place| {
-            let count = self.processes.get(*at).map_or(0, |process| process.count_of(*member));
-            (self.load(*at), count)
+    /// Among the members whose process has not got the task yet.
+    fn least_loaded_with_state(&self, task: TaskIndex) -> Option<Place> {
+        let rank = |state: &&LocalState| {
+            let process = &self.processes[state.place.0];
+            (process.load(), process.count_of(state.place.1), Reverse((state.is_standby, state.offset)))
         };
-        places?.iter().copied().min_by_key(load)
+        Some(self.has_state[task].iter().filter(|state| !self.has(state.place.0, task)).min_by_key(rank)?.place)
     }
-
-    fn queue(&self) -> BTreeSet<(u64, usize)> {
-        (0..self.processes.len()).map(|at| (self.load(at), at)).collect()
-    }
-
-    fn into_targets(self) -> BTreeMap<Arc<str>, Tasks> {
-        self.processes.into_iter().flat_map(Process::into_targets).collect()
-    }
-}
-
-fn each(tasks: &TaskSets) -> impl Iterator<Item = Task> {
-    tasks.iter().flat_map(|(subtopology, all)| all.iter().map(|partition| (subtopology.clone(), *partition)))
 }

@@ -2,15 +2,18 @@
 
 use super::StreamsGroup;
 use super::configure::ConfiguredSubtopology;
-use super::tasks::{TaskSets, without_epochs};
 use crate::group::str_of;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::Str;
 use corelog_protocol::messages::extended::streams_group_heartbeat_response::{
     Endpoint, EndpointToPartitions, TopicPartition,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::LazyCell;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+
+/// By subtopology, the topics that it reads and their numbers of partitions.
+type Sources<'a> = HashMap<&'a str, Vec<(&'a Str, i32)>>;
 
 impl StreamsGroup {
     /// Every member with an endpoint and the partitions of its tasks' sources.
@@ -19,33 +22,38 @@ impl StreamsGroup {
         else {
             return Vec::new();
         };
+        let sources: LazyCell<Sources, _> =
+            LazyCell::new(|| subtopologies.iter().map(|(id, it)| (&**id, sources(it, image))).collect());
         let told = |(id, member): (&Arc<str>, &std::rc::Rc<super::entry::Metadata>)| {
             let (host, port) = member.endpoint.as_ref()?;
             let current = self.current_of(id);
+            let active = current.assigned.active.iter().map(|(id, epochs)| (id, epochs.keys()));
+            let standby = current.assigned.standby.iter().map(|(id, all)| (id, all.iter()));
             Some(EndpointToPartitions {
                 user_endpoint: Endpoint { host: str_of(host), port: *port },
-                active_partitions: partitions(&without_epochs(&current.assigned.active), subtopologies, image),
-                standby_partitions: partitions(&current.assigned.standby, subtopologies, image),
+                active_partitions: partitions(active, &sources),
+                standby_partitions: partitions(standby, &sources),
             })
         };
         self.members.iter().filter_map(told).collect()
     }
 }
 
-fn partitions(
-    tasks: &TaskSets,
-    subtopologies: &BTreeMap<Arc<str>, ConfiguredSubtopology>,
-    image: &MetadataImage,
+fn sources<'a>(subtopology: &'a ConfiguredSubtopology, image: &MetadataImage) -> Vec<(&'a Str, i32)> {
+    let internal = subtopology.repartition_sources.iter().map(|topic| &topic.name);
+    let topics: BTreeSet<&Str> = subtopology.sources.iter().chain(internal).collect();
+    topics.into_iter().map(|name| (name, image.topic_by_name(name).map_or(0, |it| it.partition_count()))).collect()
+}
+
+fn partitions<'a>(
+    tasks: impl Iterator<Item = (&'a Arc<str>, impl Iterator<Item = &'a i32> + Clone)>,
+    sources: &Sources,
 ) -> Vec<TopicPartition> {
     let mut told = Vec::new();
     for (id, partitions) in tasks {
-        let Some(subtopology) = subtopologies.get(id) else { continue };
-        let internal = subtopology.repartition_sources.iter().map(|topic| &topic.name);
-        let topics: BTreeSet<&Str> = subtopology.sources.iter().chain(internal).collect();
-        for name in topics {
+        for &(name, count) in sources.get(&**id).into_iter().flatten() {
             // A topic with fewer partitions than the subtopology has tasks has none for the last of them.
-            let count = image.topic_by_name(name).map_or(0, |topic| topic.partition_count());
-            let partitions = partitions.iter().copied().filter(|partition| *partition < count).collect();
+            let partitions = partitions.clone().copied().filter(|partition| *partition < count).collect();
             told.push(TopicPartition { topic: name.clone(), partitions });
         }
     }

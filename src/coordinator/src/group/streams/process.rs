@@ -1,8 +1,8 @@
 //! One process of an application while tasks are given out (`ProcessState`): its members share its tasks.
 
-use super::assignor::Task;
+use super::assignor::{Task, TaskIndex};
 use super::tasks::{TaskSets, Tasks};
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Loads are compared as tasks for each member in units of 1/2^32.
@@ -13,13 +13,13 @@ pub struct Process {
     members: Vec<Member>,
     /// The members by how much they have.
     by_count: BTreeSet<(usize, usize)>,
-    tasks: HashSet<Task>,
+    task_count: usize,
 }
 
 struct Member {
     id: Arc<str>,
-    active: Vec<Task>,
-    standby: Vec<Task>,
+    active: Vec<TaskIndex>,
+    standby: Vec<TaskIndex>,
 }
 
 impl Process {
@@ -27,18 +27,13 @@ impl Process {
     pub fn new(ids: impl Iterator<Item = Arc<str>>) -> Self {
         let members: Vec<Member> = ids.map(|id| Member { id, active: Vec::new(), standby: Vec::new() }).collect();
         let by_count = (0..members.len()).map(|at| (0, at)).collect();
-        Self { members, by_count, tasks: HashSet::new() }
+        Self { members, by_count, task_count: 0 }
     }
 
     /// Tasks for each member.
     pub fn load(&self) -> u64 {
         let members = self.members.len().max(1) as u64;
-        ((self.tasks.len() as u64) << UNIT) / members
-    }
-
-    /// True where a member has the task in any role.
-    pub fn has(&self, task: &Task) -> bool {
-        self.tasks.contains(task)
+        ((self.task_count as u64) << UNIT) / members
     }
 
     /// How many tasks the member has.
@@ -47,10 +42,10 @@ impl Process {
     }
 
     /// Gives a task to a member; returns how many it has then.
-    pub fn give(&mut self, member: usize, task: Task, is_active: bool) -> usize {
+    pub fn give(&mut self, member: usize, task: TaskIndex, is_active: bool) -> usize {
         let before = self.count_of(member);
         let Some(to) = self.members.get_mut(member) else { return 0 };
-        self.tasks.insert(task.clone());
+        self.task_count += 1;
         if is_active {
             to.active.push(task)
         } else {
@@ -61,25 +56,27 @@ impl Process {
         before + 1
     }
 
-    /// Gives a task to the member that has the fewest; returns how many it has then.
-    pub fn give_to_least_loaded(&mut self, task: Task, is_active: bool) -> usize {
-        let least = self.by_count.first().map_or(0, |(_, member)| *member);
-        self.give(least, task, is_active)
+    /// The member that has the fewest tasks.
+    pub fn least_loaded(&self) -> usize {
+        self.by_count.first().map_or(0, |(_, member)| *member)
     }
 
     /// What each member has got.
-    pub fn into_targets(self) -> impl Iterator<Item = (Arc<str>, Tasks)> {
+    pub fn into_targets(self, all: &[Task]) -> impl Iterator<Item = (Arc<str>, Tasks)> {
         self.members.into_iter().map(|member| {
-            let tasks = Tasks { active: sets(member.active), standby: sets(member.standby), warmup: TaskSets::new() };
+            let tasks =
+                Tasks { active: sets(member.active, all), standby: sets(member.standby, all), warmup: TaskSets::new() };
             (member.id, tasks)
         })
     }
 }
 
-fn sets(tasks: Vec<Task>) -> TaskSets {
-    let mut sets = TaskSets::new();
-    for (subtopology, partition) in tasks {
-        sets.entry(subtopology).or_default().insert(partition);
-    }
-    sets
+fn sets(mut tasks: Vec<TaskIndex>, all: &[Task]) -> TaskSets {
+    tasks.sort_unstable();
+    let of_subtopology = |run: &[TaskIndex]| {
+        let mut partitions = BTreeSet::new();
+        partitions.extend(run.iter().map(|task| all[*task].1));
+        (all[run[0]].0.clone(), partitions)
+    };
+    tasks.chunk_by(|a, b| Arc::ptr_eq(&all[*a].0, &all[*b].0)).map(of_subtopology).collect()
 }

@@ -1,7 +1,7 @@
 //! One topic among members of different loads.
 
 use std::cmp::{Ordering, Reverse};
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::BinaryHeap;
 
 /// How many partitions each member has.
 pub struct Loads(Vec<usize>);
@@ -88,33 +88,25 @@ impl Topic {
         if self.with_loads(loads).all(|(load, _)| most <= load + 1) {
             return 0;
         }
-        let mut queue = BTreeSet::from_iter(self.with_loads(loads));
-        let mut own: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-        for (partition, owner) in self.owners.iter().enumerate() {
-            if let Some(owner) = owner {
-                own.entry(*owner).or_default().push(partition);
-            }
-        }
-        // Who has nothing of this topic to give is left out from above, not from below.
-        let mut givers = queue.clone();
+        let mut owned = Vec::from_iter(self.owners.iter().zip(0..).filter_map(|(owner, at)| Some(((*owner)?, at))));
+        owned.sort_unstable();
+        // The highest load only falls and the lowest only rises. So no member both gives and takes, and neither heap
+        // needs the changes of the other.
+        let by_owner = owned.chunk_by(|a: &(usize, usize), b| a.0 == b.0);
+        let mut givers = BinaryHeap::from_iter(by_owner.map(|own| (loads.0[own[0].0], own)));
+        let mut takers = BinaryHeap::from_iter(self.with_loads(loads).map(Reverse));
         let mut moved = 0;
-        while let (Some(&(most, giver)), Some(&(least, taker))) = (givers.last(), queue.first()) {
-            if most <= least + 1 {
-                break;
+        while let (Some((most, [rest @ .., (giver, partition)])), Some(Reverse((least, taker)))) =
+            (givers.pop(), takers.pop())
+            && most > least + 1
+        {
+            self.owners[*partition] = Some(taker);
+            (loads.0[*giver], loads.0[taker]) = (most - 1, least + 1);
+            takers.push(Reverse((least + 1, taker)));
+            if !rest.is_empty() {
+                givers.push((most - 1, rest));
             }
-            givers.remove(&(most, giver));
-            let Some(partition) = own.get_mut(&giver).and_then(Vec::pop) else { continue };
-            self.owners[partition] = Some(taker);
-            own.entry(taker).or_default().push(partition);
             moved += 1;
-            for (member, before, after) in [(giver, most, most - 1), (taker, least, least + 1)] {
-                queue.remove(&(before, member));
-                queue.insert((after, member));
-                if givers.remove(&(before, member)) || member == giver {
-                    givers.insert((after, member));
-                }
-                loads.0[member] = after;
-            }
         }
         moved
     }

@@ -4,8 +4,8 @@
 use super::Spec;
 use super::balance::{Loads, Topic};
 use crate::group::consumer::partitions::Partitions;
-use corelog_base::Uuid;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use corelog_base::{IdMap, Uuid};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// How often all topics are gone through: each round about halves what is uneven.
@@ -52,7 +52,7 @@ pub fn assign(spec: &Spec) -> Vec<Rc<Partitions>> {
 
 /// With `is_sampled`, members take turns in the order of their loads: those who have least are offered a topic first.
 fn topics(spec: &Spec, is_sampled: bool) -> BTreeMap<Uuid, Topic> {
-    let mut topics = HashMap::new();
+    let mut topics = IdMap::default();
     let subscriptions = spec.by_subscription();
     let pairs: usize = subscriptions.iter().map(|(ids, _)| ids.len()).sum();
     for (ids, mut members) in subscriptions {

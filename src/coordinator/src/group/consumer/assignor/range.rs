@@ -3,9 +3,8 @@
 
 use super::{MemberSpec, Spec};
 use crate::group::consumer::partitions::Partitions;
-use corelog_base::Uuid;
+use corelog_base::{IdMap, Uuid};
 use std::cmp::Ordering;
-use std::collections::HashMap;
 use std::rc::Rc;
 
 /// A topic on its way to its members.
@@ -29,7 +28,7 @@ impl Cut {
 }
 
 pub fn assign(spec: &Spec) -> Vec<Rc<Partitions>> {
-    let mut cuts: HashMap<Uuid, Cut> = HashMap::new();
+    let mut cuts: IdMap<Uuid, Cut> = IdMap::default();
     // For each subscription the topics with partitions left, so that the time is not members times topics.
     let (mut open, mut subscription_of) = (Vec::<Vec<Uuid>>::new(), vec![0; spec.members.len()]);
     for (topics, members) in spec.by_subscription() {

@@ -3,14 +3,14 @@
 
 use super::{MemberSpec, Spec};
 use crate::group::consumer::partitions::Partitions;
-use corelog_base::Uuid;
-use std::collections::{BTreeSet, HashMap};
+use corelog_base::{IdMap, Uuid};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 pub fn assign(spec: &Spec) -> Vec<Rc<Partitions>> {
     let Some(topics) = spec.members.first().map(|member| &member.topics) else { return Vec::new() };
-    let counts: HashMap<Uuid, i32> = topics.iter().map(|topic| (*topic, (spec.partitions)(topic))).collect();
-    let mut owned: HashMap<Uuid, BTreeSet<i32>> = HashMap::new();
+    let counts: IdMap<Uuid, i32> = topics.iter().map(|topic| (*topic, (spec.partitions)(topic))).collect();
+    let mut owned: IdMap<Uuid, BTreeSet<i32>> = IdMap::default();
     for (topic, partitions) in spec.members.iter().flat_map(|member| member.before.iter()) {
         owned.entry(*topic).or_default().extend(partitions);
     }
@@ -49,28 +49,30 @@ pub fn assign(spec: &Spec) -> Vec<Rc<Partitions>> {
 /// `owned` loses what was looked at: a partition has one owner even where the targets before say otherwise.
 fn keep(
     member: &MemberSpec,
-    owned: &mut HashMap<Uuid, BTreeSet<i32>>,
-    counts: &HashMap<Uuid, i32>,
+    owned: &mut IdMap<Uuid, BTreeSet<i32>>,
+    counts: &IdMap<Uuid, i32>,
     quota: &mut usize,
     free: &mut Vec<(Uuid, i32)>,
 ) -> Rc<Partitions> {
     let exists = |topic: &Uuid, partition: &i32| counts.get(topic).is_some_and(|count| partition < count);
-    let mut kept = Partitions::new();
-    let mut same = true;
+    // Who keeps all of it shares it with what was.
+    let mut kept = member.before.clone();
     for (topic, partitions) in member.before.iter() {
         for partition in partitions {
             let first = owned.get_mut(topic).is_some_and(|owned| owned.remove(partition));
-            if !first || !exists(topic, partition) {
-                same = false;
-            } else if *quota > 0 {
+            let is_valid = first && exists(topic, partition);
+            if is_valid && *quota > 0 {
                 *quota -= 1;
-                kept.entry(*topic).or_default().insert(*partition);
-            } else {
-                same = false;
+                continue;
+            }
+            if is_valid {
                 free.push((*topic, *partition));
             }
+            Rc::make_mut(&mut kept).entry(*topic).or_default().remove(partition);
         }
     }
-    // Who keeps all of it shares it with what was.
-    if same { member.before.clone() } else { Rc::new(kept) }
+    if let Some(changed) = Rc::get_mut(&mut kept) {
+        changed.retain(|_, partitions| !partitions.is_empty());
+    }
+    kept
 }
