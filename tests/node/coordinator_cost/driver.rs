@@ -98,7 +98,13 @@ impl<M: Machine> Driver<M> {
     }
 
     pub fn end_appends(&mut self, outcome: Result<(), ErrorCode>) {
-        while let Some(append) = self.appends.pop_front() {
+        while !self.appends.is_empty() {
+            self.end_next_append(outcome);
+        }
+    }
+
+    pub fn end_next_append(&mut self, outcome: Result<(), ErrorCode>) {
+        if let Some(append) = self.appends.pop_front() {
             let outcome = outcome.map(|()| self.log_end);
             self.log_end.0 += append.records.len() as i64;
             self.step(|machine, step| machine.on_append(append.id, outcome, step));

@@ -17,7 +17,7 @@ use corelog_protocol::messages::{
     ShareGroupHeartbeatRequest, SyncGroupRequest, TopicRecord,
 };
 
-fn with_topics(topics: i32, partitions: i32) -> Driver<Groups> {
+pub fn with_topics(topics: i32, partitions: i32) -> Driver<Groups> {
     let mut records = Vec::new();
     for (name, topic_id) in (0..topics).map(topic) {
         records.push(TopicRecord { name: name.into(), topic_id }.into());
@@ -97,6 +97,9 @@ fn members(n: i32, heartbeat: fn(i32, i32) -> Request, describe: fn(Vec<Str>) ->
     d.requests("heartbeat after a new target", Linear, [heartbeat(0, own)]);
     d.requests("heartbeat with all partitions", Constant, [heartbeat(0, own)]);
     d.requests("ListGroups", Constant, [Request::List(Default::default())]);
+    d.send(heartbeat(0, -1));
+    d.measure("ListGroups during a write", Constant, |d| d.send(Request::List(Default::default())));
+    d.end_appends(Err(ErrorCode::NotEnoughReplicas));
     d.measure("deletion of another topic", Constant, |d| d.delete_topics(1..2));
     d.requests("joins", Linear, (1..n).map(|member| heartbeat(member, 0)));
     d.pass(2_000);
@@ -114,7 +117,7 @@ fn members(n: i32, heartbeat: fn(i32, i32) -> Request, describe: fn(Vec<Str>) ->
     d.costs
 }
 
-fn consumer(member: i32, member_epoch: i32, regex: Option<Str>) -> Request {
+pub fn consumer(member: i32, member_epoch: i32, regex: Option<Str>) -> Request {
     let joins = member_epoch == 0;
     let request = ConsumerGroupHeartbeatRequest {
         group_id: "g".into(),

@@ -4,6 +4,7 @@
 
 mod driver;
 mod groups;
+mod large_groups;
 mod offsets;
 mod share_state;
 mod transactions;
@@ -46,6 +47,11 @@ scenarios! {
     groups::consumer_topics at 100,
     groups::share_members at 50,
     groups::streams_members at 50,
+    large_groups::consumer_members_and_topics at 30,
+    large_groups::consumers_with_different_topics at 30,
+    large_groups::share_members_and_topics at 30,
+    large_groups::share_members_with_different_topics at 30,
+    large_groups::requests_behind_a_conversion at 50,
     offsets::offsets_of_one_group at 1_000,
     offsets::offsets_of_many_groups at 500,
     offsets::offsets_after_a_crash at 600,

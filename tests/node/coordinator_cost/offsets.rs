@@ -15,7 +15,7 @@ use corelog_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest};
 use corelog_record::control::EndTxnMarker;
 use std::ops::Range;
 
-fn commit(group: i32, topics: Range<i32>) -> Request {
+pub fn commit(group: i32, topics: Range<i32>) -> Request {
     let topics = topics.map(topic).map(|(name, topic_id)| OffsetCommitRequestTopic {
         name: name.into(),
         topic_id,

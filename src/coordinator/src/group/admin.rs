@@ -45,13 +45,13 @@ impl Groups {
         let classic = self.groups.values().filter(|_| of_type(CLASSIC)).filter_map(|group| {
             listed(&group.id, group.protocol_type.as_deref().unwrap_or(""), group.state().name(), CLASSIC)
         });
+        let consumers = self.consumers.keys().filter(|_| of_type(CONSUMER));
         let consumers =
-            self.consumers.keys().filter(|_| of_type(CONSUMER)).filter_map(|id| self.committed_consumer(id));
-        let consumers = consumers.filter_map(|group| listed(&group.id, CONSUMER, group.state().name(), CONSUMER));
+            consumers.filter_map(|id| listed(id, CONSUMER, self.committed_consumer(id)?.state().name(), CONSUMER));
         let shares = self.shares.iter().filter(|(_, group)| of_type(SHARE) && group.is_written());
         let shares = shares.filter_map(|(id, group)| listed(id, SHARE, group.state_name(), SHARE));
-        let streams = self.streams.keys().filter(|_| of_type(STREAMS)).filter_map(|id| self.committed_streams(id));
-        let streams = streams.filter_map(|group| listed(&group.id, STREAMS, group.state().name(), STREAMS));
+        let streams = self.streams.keys().filter(|_| of_type(STREAMS));
+        let streams = streams.filter_map(|id| listed(id, STREAMS, self.committed_streams(id)?.state().name(), STREAMS));
         let mut all = Vec::from_iter(classic.chain(consumers).chain(shares).chain(streams));
         all.sort_by_cached_key(|group| listing_order(&group.group_id));
         all

@@ -27,6 +27,8 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod topic_names;
+mod work;
 mod write;
 
 pub use config::{GroupConfig, ShareGroups};
@@ -208,6 +210,7 @@ impl Groups {
                 Timer::Session(group, member) => self.session_timer(group, member, step),
                 Timer::Join(group) => self.join_timer(group, step),
                 Timer::Sync(group) => self.sync_timer(group, step),
+                Timer::Deferred(group) => self.serve_deferred(group, step),
                 Timer::Expiry => self.expire_offsets(step),
                 Timer::DeletedTopics => self.continue_deletions(step),
             }
@@ -261,4 +264,12 @@ impl Groups {
 
 fn str_of(text: &str) -> Str {
     Str::from(text)
+}
+
+/// Sets or removes the value of member `id`, and returns the previous one.
+fn put<T>(map: &mut BTreeMap<Arc<str>, T>, id: &Arc<str>, value: Option<T>) -> Option<T> {
+    match value {
+        Some(value) => map.insert(id.clone(), value),
+        None => map.remove(id),
+    }
 }

@@ -28,6 +28,8 @@ pub enum Timer {
     Expiry,
     /// More offsets of deleted topics need tombstones.
     DeletedTopics,
+    /// More requests that waited for the group can be served.
+    Deferred(Arc<str>),
 }
 
 /// The deadlines of one coordinator.

@@ -9,16 +9,18 @@
 
 use super::Groups;
 use super::classic::group::ClassicGroup;
-use super::consumer::{ConsumerGroup, Entry, Undo};
+use super::consumer::{ConsumerGroup, ConsumerView, Entry, Undo};
 use super::effects::{Effects, Record, Step, Token};
 use super::in_flight::Then;
 use super::replay::answer_parked;
 use super::request::Request;
 use super::streams::{self, StreamsGroup};
+use super::timers::Timer;
 use corelog_base::{ErrorCode, Now};
-use std::borrow::Cow;
-use std::collections::VecDeque;
 use std::sync::Arc;
+
+/// Every member of a group may have a request that waits for it.
+const DEFERRED_PER_STEP: usize = 16;
 
 /// What a write did to its group.
 pub struct Write {
@@ -62,18 +64,6 @@ impl Write {
     /// Whose it is.
     pub fn group(&self) -> &Arc<str> {
         &self.group
-    }
-
-    /// The streams group that the write made `group`, as it was before.
-    pub fn before_streams(&self, group: &mut Option<StreamsGroup>) {
-        match (&self.done, group) {
-            (Done::Replaced(Before::Streams(before)), group) => *group = Some(StreamsGroup::clone(before)),
-            (Done::Replaced(Before::Classic(_) | Before::Consumer(_)) | Done::Streams(_, true), group) => *group = None,
-            (Done::Streams(undo, false), Some(group)) => {
-                undo.iter().rev().for_each(|undo| drop(group.apply(undo)));
-            }
-            (Done::Streams(..), None) | (Done::Entries(..), _) => {}
-        }
     }
 
     /// Takes what takes the entries of the streams group `id` back, where the write is one of its.
@@ -135,6 +125,7 @@ impl Groups {
     /// The group cannot be asked until its writes are done.
     pub(super) fn make_busy(&mut self, id: &Arc<str>) {
         self.busy.entry(id.clone()).or_default();
+        self.timers.cancel(&Timer::Deferred(id.clone()));
     }
 
     /// Has the records of a change written.
@@ -151,30 +142,29 @@ impl Groups {
         self.writing.contains_key(id)
     }
 
-    /// The group as the log has it: what is on its way is taken back, in a copy. `None` where the log has none.
-    pub(super) fn committed_consumer(&self, id: &str) -> Option<Cow<'_, ConsumerGroup>> {
-        let now = self.consumers.get(id);
-        if !self.is_writing(id) {
-            return now.map(Cow::Borrowed);
-        }
-        let mut group = now.cloned();
-        for (_, then) in self.in_flight.iter().rev() {
-            let Then::Group(write) = then else { continue };
-            if *write.group != *id {
-                continue;
-            }
-            match (&write.done, &mut group) {
-                (Done::Replaced(Before::Consumer(before)), group) => *group = Some(ConsumerGroup::clone(before)),
+    /// The uncommitted writes of a group, newest first.
+    pub(super) fn uncommitted(&self, id: &str) -> Vec<&Done> {
+        let writes = self.in_flight.iter().rev().filter_map(|(_, then)| match then {
+            Then::Group(write) if *write.group == *id => Some(&write.done),
+            _ => None,
+        });
+        writes.take(self.writing.get(id).map_or(0, |(count, _)| *count)).collect()
+    }
+
+    /// The group without its uncommitted writes. `None` where the log has none.
+    pub(super) fn committed_consumer(&self, id: &str) -> Option<ConsumerView<'_>> {
+        let mut group = self.consumers.get(id).map(ConsumerGroup::view);
+        for done in self.uncommitted(id) {
+            match (done, &mut group) {
+                (Done::Replaced(Before::Consumer(before)), group) => *group = Some(before.view()),
                 (Done::Replaced(Before::Classic(_) | Before::Streams(_)) | Done::Entries(_, true), group) => {
                     *group = None;
                 }
-                (Done::Entries(undo, false), Some(group)) => {
-                    undo.iter().rev().for_each(|undo| group.undo(undo.clone()));
-                }
+                (Done::Entries(undo, false), Some(group)) => undo.iter().rev().for_each(|undo| group.undo(undo)),
                 (Done::Entries(..), None) | (Done::Streams(..), _) => {}
             }
         }
-        group.map(Cow::Owned)
+        group
     }
 
     /// True while the group cannot be asked.
@@ -253,15 +243,22 @@ impl Groups {
         self.schedule_members(id, step.now);
     }
 
-    fn serve_deferred(&mut self, id: &Arc<str>, step: &mut Step) {
-        let mut waiting: VecDeque<Deferred> = self.busy.remove(id).unwrap_or_default();
-        while let Some(next) = waiting.pop_front() {
+    /// Serves the oldest requests that waited. The group stays busy while more wait, so that none is overtaken.
+    pub(super) fn serve_deferred(&mut self, id: &Arc<str>, step: &mut Step) {
+        let Some(mut waiting) = self.busy.remove(id) else { return };
+        self.timers.cancel(&Timer::Deferred(id.clone()));
+        for _ in 0..DEFERRED_PER_STEP {
+            let Some(next) = waiting.pop_front() else { return };
             let mut own = Step { token: next.token, now: step.now, random: next.random, fx: &mut *step.fx };
             self.handle(next.request, &mut own);
             // It may itself need the group alone: the others go on waiting behind it.
             if let Some(busy) = self.busy.get_mut(id) {
                 busy.append(&mut waiting);
             }
+        }
+        if !waiting.is_empty() {
+            self.busy.insert(id.clone(), waiting);
+            self.timers.schedule(Timer::Deferred(id.clone()), step.now.mono);
         }
     }
 

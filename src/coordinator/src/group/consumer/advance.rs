@@ -92,8 +92,9 @@ impl Plan {
         ground: &mut Ground,
         entries: Vec<Entry>,
         member: &ConsumerMember,
-        updated: ConsumerMember,
+        mut updated: ConsumerMember,
     ) -> Result<Self, Refusal> {
+        updated.topics = ground.group.subscriptions.shared(&updated.topics, &ground.group.subscribed);
         let epoch = ground.group.epoch.epoch;
         let mut plan = Self {
             entries,
@@ -295,7 +296,7 @@ impl ConsumerGroup {
     }
 }
 
-fn most_wanted(counts: &BTreeMap<Arc<str>, usize>) -> Option<Assignor> {
+pub(super) fn most_wanted(counts: &BTreeMap<Arc<str>, usize>) -> Option<Assignor> {
     let best = counts.iter().max_by_key(|(_, count)| **count)?;
     Assignor::of(best.0)
 }

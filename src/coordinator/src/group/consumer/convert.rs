@@ -170,7 +170,7 @@ impl Groups {
             rebalance_timeout_ms: member.rebalance_timeout_ms,
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            topics: Rc::new(subscription.topics.iter().map(|topic| Arc::from(&**topic)).collect()),
+            topics: subscription.topics.iter().map(|topic| Arc::from(&**topic)).collect(),
             assigned: Rc::new(partitions::with_epoch(&assigned, epoch)),
             classic: Some(ClassicMetadata {
                 session_timeout_ms: member.session_timeout_ms,

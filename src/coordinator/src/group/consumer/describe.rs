@@ -1,8 +1,9 @@
 //! ConsumerGroupDescribe (`ConsumerGroup.asDescribedGroup`): what is committed, as Kafka answers.
 
-use super::ConsumerGroup;
+use super::ConsumerView;
 use super::member::ConsumerMember;
-use super::partitions::{self, Owned, Partitions};
+use super::partitions::{self, Partitions};
+use crate::group::topic_names::DescribedNames;
 use crate::group::{Groups, str_of};
 use corelog_base::java_hash::listing_order;
 use corelog_metadata::MetadataImage;
@@ -34,8 +35,8 @@ impl Groups {
         DescribedGroup {
             group_id: id.clone(),
             group_state: Str::from_static(group.state().name()),
-            group_epoch: group.epoch.epoch,
-            assignment_epoch: group.target_epoch.epoch,
+            group_epoch: group.epoch,
+            assignment_epoch: group.target_epoch,
             assignor_name: Str::from_static(assignor.name()),
             members: described_members(&group, &self.image),
             ..Default::default()
@@ -43,16 +44,18 @@ impl Groups {
     }
 }
 
-fn described_members(group: &ConsumerGroup, image: &MetadataImage) -> Vec<Member> {
-    let mut members = Vec::from_iter(group.members().map(|member| described_member(group, member, image)));
+fn described_members(group: &ConsumerView, image: &MetadataImage) -> Vec<Member> {
+    let mut names = DescribedNames::default();
+    let members = group.members.values().map(|member| described_member(group, member, names.of(&member.topics), image));
+    let mut members = Vec::from_iter(members);
     members.sort_by_cached_key(|member| listing_order(&member.member_id));
     members
 }
 
-fn described_member(group: &ConsumerGroup, member: &ConsumerMember, image: &MetadataImage) -> Member {
-    let mut held = Owned::clone(&member.assigned);
-    partitions::merge(&mut held, &member.revoking);
-    let target = group.target_of(&member.id);
+fn described_member(group: &ConsumerView, member: &ConsumerMember, topics: Vec<Str>, image: &MetadataImage) -> Member {
+    let mut held = partitions::without_epochs(&member.assigned);
+    member.revoking.iter().for_each(|(topic, epochs)| held.entry(*topic).or_default().extend(epochs.keys()));
+    let target = group.target.get(&member.id);
     Member {
         member_id: str_of(&member.id),
         instance_id: member.instance_id.as_deref().map(str_of),
@@ -60,9 +63,9 @@ fn described_member(group: &ConsumerGroup, member: &ConsumerMember, image: &Meta
         member_epoch: member.epoch,
         client_id: str_of(&member.client_id),
         client_host: str_of(&member.client_host),
-        subscribed_topic_names: member.topics.iter().map(|topic| str_of(topic)).collect(),
+        subscribed_topic_names: topics,
         subscribed_topic_regex: Some(str_of(&member.regex)),
-        assignment: named(&partitions::without_epochs(&held), image),
+        assignment: named(&held, image),
         target_assignment: target.map_or_else(Assignment::default, |target| named(target, image)),
         member_type: if member.classic.is_some() { CLASSIC_MEMBER } else { CONSUMER_MEMBER },
     }

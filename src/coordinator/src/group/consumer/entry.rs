@@ -235,7 +235,7 @@ fn subscribed_member(id: Arc<str>, value: &ConsumerGroupMemberMetadataValue) -> 
         rack_id: text(&value.rack_id),
         client_id: own(&value.client_id),
         client_host: own(&value.client_host),
-        topics: Rc::new(value.subscribed_topic_names.iter().map(|topic| own(topic)).collect()),
+        topics: value.subscribed_topic_names.iter().map(|topic| own(topic)).collect(),
         regex: own(value.subscribed_topic_regex.as_deref().unwrap_or("")),
         rebalance_timeout_ms: value.rebalance_timeout_ms,
         assignor: text(&value.server_assignor),

@@ -62,12 +62,13 @@ impl Groups {
         let mut entries: Vec<Entry> = members.iter().flat_map(|member| end_of(&member.id)).collect();
         let regexes = group.regexes_without(&members);
         entries.extend(regexes.iter().map(|regex| Entry::Regex(regex.clone(), None)));
+        let ending = group.subscriptions.ending_with(members.iter().map(|member| &member.topics));
         let keeps_topics = regexes.is_empty()
-            && members.iter().flat_map(|it| it.topics.iter()).all(|topic| group.keeps_topic(topic, members.len()));
+            && ending.iter().flat_map(|it| it.iter()).all(|topic| group.keeps_topic(topic, ending.len()));
         let hash = if keeps_topics && !group.is_refresh_due(step.now) {
             group.epoch.hash
         } else {
-            let topics = group.topics_without(members.iter().map(|member| &**member), &regexes);
+            let topics = group.topics_without(&ending, &regexes);
             self.hashes.of_group(topics.keys(), &self.image)
         };
         let epoch = group.epoch.epoch.saturating_add(1);

@@ -6,7 +6,7 @@
 
 use super::partitions::Owned;
 use crate::group::classic::member::Protocol;
-use std::collections::BTreeSet;
+use crate::group::topic_names::TopicNames;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -81,7 +81,7 @@ pub struct ConsumerMember {
     /// The client's address as Java prints it.
     pub client_host: Arc<str>,
     /// The topics it asks for by name.
-    pub topics: Rc<BTreeSet<Arc<str>>>,
+    pub topics: TopicNames,
     /// The pattern of topics it asks for; empty for none.
     pub regex: Arc<str>,
     /// The assignor it wants.
@@ -107,7 +107,7 @@ impl ConsumerMember {
             rebalance_timeout_ms: -1,
             client_id: "".into(),
             client_host: "".into(),
-            topics: Rc::default(),
+            topics: TopicNames::default(),
             regex: "".into(),
             assignor: None,
             assigned: Rc::default(),

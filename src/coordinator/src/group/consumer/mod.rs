@@ -24,6 +24,7 @@ mod size;
 mod subscription;
 mod target;
 mod timers;
+mod view;
 
 pub use advance::Refusal;
 pub use entry::{Entry, GroupEpoch, Resolved, TargetEpoch};
@@ -39,8 +40,10 @@ pub use reconcile::Reconcile;
 pub use regex::RegexScans;
 pub use regex_scan::{RegexScan, ScanLimits, ScanOutcome};
 pub use subscription::{Count, SubscriptionType};
+pub use view::ConsumerView;
 
 use crate::group::refresh::Refresh;
+use crate::group::topic_names::SubscriptionCounts;
 use corelog_base::invariants::ENTRIES_CHECKED_MAX;
 use corelog_base::state_budget::Charge;
 use corelog_base::{Instant, Now, Uuid, footprint};
@@ -86,6 +89,7 @@ pub struct ConsumerGroup {
     has_old_metadata: bool,
     // What follows from the above.
     static_members: HashMap<Arc<str>, Arc<str>>,
+    subscriptions: SubscriptionCounts,
     subscribed: BTreeMap<Arc<str>, Count>,
     patterns: BTreeMap<Arc<str>, usize>,
     assignors: BTreeMap<Arc<str>, usize>,
@@ -132,6 +136,7 @@ impl ConsumerGroup {
             resolved: BTreeMap::new(),
             has_old_metadata: false,
             static_members: HashMap::new(),
+            subscriptions: SubscriptionCounts::default(),
             subscribed: BTreeMap::new(),
             patterns: BTreeMap::new(),
             assignors: BTreeMap::new(),
@@ -148,15 +153,7 @@ impl ConsumerGroup {
 
     /// Where it stands. Looks at every member.
     pub fn state(&self) -> ConsumerState {
-        if self.members.is_empty() {
-            ConsumerState::Empty
-        } else if self.epoch.epoch > self.target_epoch.epoch {
-            ConsumerState::Assigning
-        } else if self.members.values().all(|m| m.is_reconciled_to(self.target_epoch.epoch)) {
-            ConsumerState::Stable
-        } else {
-            ConsumerState::Reconciling
-        }
+        self.view().state()
     }
 
     /// True without members.
@@ -203,18 +200,15 @@ impl ConsumerGroup {
             }
             Entry::OldMetadata(exists) => Undo::OldMetadata(std::mem::replace(&mut self.has_old_metadata, *exists)),
             Entry::Subscription(id, value) => {
-                let next = value.as_ref().map(|value| match self.members.get(id) {
-                    Some(old) => {
-                        let mut next = ConsumerMember::clone(value);
-                        next.take_current(old);
-                        Rc::new(next)
-                    }
-                    None => {
+                let next = value.as_ref().map(|value| {
+                    let mut next = ConsumerMember::clone(value);
+                    next.topics = self.subscriptions.shared(&value.topics, &self.subscribed);
+                    match self.members.get(id) {
+                        Some(old) => next.take_current(old),
                         // What it has comes with its own record.
-                        let mut next = ConsumerMember::clone(value);
-                        next.take_current(&ConsumerMember::new(id.clone()));
-                        Rc::new(next)
+                        None => next.take_current(&ConsumerMember::new(id.clone())),
                     }
+                    Rc::new(next)
                 });
                 Undo::Member(id.clone(), self.put_member(id, next))
             }
@@ -289,6 +283,7 @@ impl ConsumerGroup {
             Some(value) => self.members.insert(id.clone(), value.clone()),
             None => self.members.remove(id),
         };
+        self.resubscribe(old.as_deref(), value.as_deref());
         if let Some(old) = &old {
             self.count_member(old, false);
             self.release(&old.assigned, old.epoch);
@@ -316,9 +311,6 @@ impl ConsumerGroup {
         let change = |total: &mut usize, bytes: usize| *total = if up { *total + bytes } else { *total - bytes };
         change(&mut self.size.subscriptions, size::member_bytes(&self.id, member));
         change(&mut self.size.assigned, size::assigned_bytes(member));
-        for topic in &*member.topics {
-            subscription::count_name(&mut self.subscribed, topic, up);
-        }
         if let Some(regex) = member.regex() {
             subscription::count(&mut self.patterns, regex, up);
         }
@@ -375,6 +367,9 @@ impl ConsumerGroup {
             }
         }
         assert_eq!(self.partition_epochs.values().map(HashMap::len).sum::<usize>(), owners.len());
+        let mut subscriptions = SubscriptionCounts::default();
+        self.members.values().for_each(|member| _ = subscriptions.add(&member.topics));
+        assert_eq!(self.subscriptions, subscriptions, "subscriptions are counted");
         let classic = self.members.values().filter(|m| m.classic.is_some()).count();
         assert_eq!(self.classic_members, classic, "classic members are counted");
     }

@@ -36,10 +36,6 @@ impl Size {
     }
 }
 
-fn names_bytes(names: &BTreeSet<Arc<str>>) -> usize {
-    tree(names.len(), size_of::<Arc<str>>()) + names.iter().map(|name| text(name)).sum::<usize>()
-}
-
 /// Partitions by topic, as a target, as a member's assignment and in the table of holders.
 fn partitions_bytes(counts: impl ExactSizeIterator<Item = usize>) -> usize {
     let topics = 2 * tree(counts.len(), size_of::<(corelog_base::Uuid, BTreeSet<i32>)>());
@@ -48,12 +44,13 @@ fn partitions_bytes(counts: impl ExactSizeIterator<Item = usize>) -> usize {
 
 /// A member of `group` without its partitions.
 pub fn member_bytes(group: &str, member: &ConsumerMember) -> usize {
-    let shared = block(size_of::<ConsumerMember>()) + 4 * block(size_of::<BTreeMap<(), ()>>());
+    let shared = block(size_of::<ConsumerMember>()) + 3 * block(size_of::<BTreeMap<(), ()>>());
     let places = 2 * slot(size_of::<(Arc<str>, usize)>());
     let texts = [&member.id, &member.client_id, &member.client_host, &member.regex].into_iter();
     let texts = texts.chain(&member.instance_id).chain(&member.rack_id).chain(&member.assignor);
     let protocols = member.classic.as_ref().map_or(0, |classic| Protocol::bytes_of(&classic.protocols));
-    let own = texts.map(|it| text(it)).sum::<usize>() + names_bytes(&member.topics) + protocols;
+    // Equal subscriptions are stored once, but each member has its own in records and describe responses.
+    let own = texts.map(|it| text(it)).sum::<usize>() + member.topics.bytes() + protocols;
     shared + places + timer_bytes(group, &member.id) + own
 }
 

@@ -8,9 +8,10 @@ use super::member::ConsumerMember;
 use super::partitions::Partitions;
 use super::{ConsumerGroup, SubscriptionType};
 use crate::group::budget::{GROUP_TOPICS_MAX, too_many_topics};
+use crate::group::topic_names::TopicIds;
 use corelog_base::{Now, Uuid};
 use corelog_metadata::MetadataImage;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -43,16 +44,17 @@ pub fn next_target(
     if let Some(replaced) = replaced {
         members.remove(replaced);
     }
-    let mut topics =
-        TopicIds { group, image, kind, by_name: HashMap::new(), by_subscription: HashMap::new(), last: None, count: 0 };
+    let mut ids = TopicIds::new(image);
     let specs: Option<Vec<MemberSpec>> = members
         .values()
         .map(|member| {
             let holder = if member.id == updated.id { replaced.unwrap_or(&member.id) } else { &member.id };
-            Some(MemberSpec {
+            let pattern = member.regex().and_then(|regex| Some((&**regex, &group.resolved.get(regex)?.topics)));
+            let topics = ids.of(&member.topics, pattern);
+            (ids.name_count <= GROUP_TOPICS_MAX).then(|| MemberSpec {
                 id: member.id.clone(),
                 instance_id: member.instance_id.clone(),
-                topics: topics.of(member)?,
+                topics,
                 before: group.target_of(holder).cloned().unwrap_or_default(),
             })
         })
@@ -73,42 +75,4 @@ pub fn next_target(
     }
     entries.push(Entry::TargetEpoch(Some(TargetEpoch { epoch, computed: now })));
     Ok(Target { entries, of_member })
-}
-
-/// Topics by what members ask for: most members of a group ask for the same.
-struct TopicIds<'a> {
-    group: &'a ConsumerGroup,
-    image: &'a MetadataImage,
-    kind: SubscriptionType,
-    /// The member before and its topics.
-    last: Option<(&'a ConsumerMember, Rc<BTreeSet<Uuid>>)>,
-    /// Topics in all different subscriptions so far.
-    count: usize,
-    /// Subscriptions overlap, and a look-up in the image is slower.
-    by_name: HashMap<&'a str, Option<Uuid>>,
-    by_subscription: HashMap<(&'a BTreeSet<Arc<str>>, &'a str), Rc<BTreeSet<Uuid>>>,
-}
-
-impl<'a> TopicIds<'a> {
-    /// `None` once there are too many.
-    fn of(&mut self, member: &'a ConsumerMember) -> Option<Rc<BTreeSet<Uuid>>> {
-        if let Some((last, ids)) = &self.last
-            && (self.kind == SubscriptionType::Homogeneous
-                || (last.regex == member.regex && last.topics == member.topics))
-        {
-            return Some(ids.clone());
-        }
-        let (group, image) = (self.group, self.image);
-        let ids = || {
-            let resolved = member.regex().and_then(|regex| group.resolved.get(regex));
-            let names = member.topics.iter().chain(resolved.iter().flat_map(|resolved| &resolved.topics));
-            self.count += names.clone().count();
-            let id_of =
-                |name: &'a Arc<str>| *self.by_name.entry(name).or_insert_with(|| Some(image.topic_by_name(name)?.id));
-            Rc::new(names.filter_map(id_of).collect())
-        };
-        let ids = self.by_subscription.entry((&member.topics, &member.regex)).or_insert_with(ids).clone();
-        self.last = Some((member, ids.clone()));
-        (self.count <= GROUP_TOPICS_MAX).then_some(ids)
-    }
 }

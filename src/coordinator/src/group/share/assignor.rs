@@ -2,17 +2,19 @@
 //! even, and who has a partition keeps it where that allows it.
 
 use super::Partitions;
-use corelog_base::Uuid;
+use crate::group::work::count_work;
+use corelog_base::{IdMap, Uuid};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// What a member wants and has.
 #[derive(Clone, Debug, Default)]
 pub struct Wish {
     /// The topics it wants that exist.
-    pub topics: Arc<BTreeSet<Uuid>>,
+    pub topics: Rc<BTreeSet<Uuid>>,
     /// Its last target.
-    pub before: Partitions,
+    pub before: Rc<Partitions>,
 }
 
 type Place = (Uuid, i32);
@@ -23,24 +25,22 @@ const PAIRS_MAX: usize = 20_000;
 /// Assigns the `assignable` partitions. Topics that have the same subscribers are divided among those together.
 pub fn assign(members: &BTreeMap<Arc<str>, Wish>, assignable: &Partitions) -> BTreeMap<Arc<str>, Partitions> {
     let wishes = Vec::from_iter(members.values());
-    let mut subscriptions: BTreeMap<&BTreeSet<Uuid>, Vec<usize>> = BTreeMap::new();
-    for (member, wish) in wishes.iter().enumerate() {
-        subscriptions.entry(&wish.topics).or_default().push(member);
-    }
-    let classes = by_subscriptions(subscriptions.keys().copied(), assignable);
-    let members_of = Vec::from_iter(subscriptions.into_values());
+    let members_of = members_by_subscription(&wishes);
+    let classes = by_subscriptions(members_of.iter().map(|members| &*wishes[members[0]].topics), assignable);
+    let previous = previous_by_class(&wishes, &classes);
     let is_sparse = classes.keys().flatten().map(|at| members_of[*at].len()).sum::<usize>() > PAIRS_MAX;
     let mut assigned = vec![Partitions::new(); wishes.len()];
-    for (class, places) in classes {
+    for ((class, places), previous) in classes.into_iter().zip(previous) {
         let mut subscribers = Vec::from_iter(class.into_iter().flat_map(|at| &members_of[at]).copied());
         if is_sparse {
             // Only those who have nothing yet share a partition.
             subscribers.sort_by_key(|member| assigned[*member].len());
             subscribers.truncate(places.len().max(subscribers.partition_point(|member| assigned[*member].is_empty())));
         }
-        let before = Vec::from_iter(subscribers.iter().map(|member| &wishes[*member].before));
-        for (member, places) in subscribers.into_iter().zip(among(&before, &places)) {
-            for (topic, partition) in places {
+        let before =
+            Vec::from_iter(subscribers.iter().map(|member| previous.get(member).map_or(&[][..], Vec::as_slice)));
+        for (member, own) in subscribers.into_iter().zip(among(&before, places.len())) {
+            for (topic, partition) in own.into_iter().map(|at| places[at]) {
                 assigned[member].entry(topic).or_default().insert(partition);
             }
         }
@@ -48,12 +48,44 @@ pub fn assign(members: &BTreeMap<Arc<str>, Wish>, assignable: &Partitions) -> BT
     members.keys().cloned().zip(assigned).collect()
 }
 
+/// The members of each subscription. These are in the order of their topics, which stays as members come and go.
+fn members_by_subscription(wishes: &[&Wish]) -> Vec<Vec<usize>> {
+    let mut sharing: HashMap<_, Vec<usize>> = HashMap::new();
+    for (member, wish) in wishes.iter().enumerate() {
+        sharing.entry(Rc::as_ptr(&wish.topics)).or_default().push(member);
+    }
+    let mut by_topics: BTreeMap<Vec<u128>, Vec<usize>> = BTreeMap::new();
+    for members in sharing.into_values() {
+        let topics = wishes[members[0]].topics.iter().map(|id| u128::from_be_bytes(id.0));
+        count_work(topics.len());
+        by_topics.entry(topics.collect()).or_default().extend(members);
+    }
+    by_topics.values_mut().for_each(|members| members.sort_unstable());
+    by_topics.into_values().collect()
+}
+
+/// For each class and member, the indexes of the class's partitions that the last target gave to the member.
+fn previous_by_class(wishes: &[&Wish], classes: &BTreeMap<Vec<usize>, Vec<Place>>) -> Vec<IdMap<usize, Vec<usize>>> {
+    let mut positions: IdMap<Place, (usize, usize)> = IdMap::default();
+    for (class, places) in classes.values().enumerate() {
+        positions.extend(places.iter().enumerate().map(|(at, place)| (*place, (class, at))));
+    }
+    let mut previous = vec![IdMap::<usize, Vec<usize>>::default(); classes.len()];
+    for (member, wish) in wishes.iter().enumerate() {
+        let places = wish.before.iter().flat_map(|(topic, all)| all.iter().map(|partition| (*topic, *partition)));
+        for (class, at) in places.filter_map(|place| positions.get(&place)) {
+            previous[*class].entry(member).or_default().push(*at);
+        }
+    }
+    previous
+}
+
 /// The partitions in order, by the indexes of the subscriptions that include their topic.
 fn by_subscriptions<'a>(
     subscriptions: impl Iterator<Item = &'a BTreeSet<Uuid>>,
     assignable: &Partitions,
 ) -> BTreeMap<Vec<usize>, Vec<Place>> {
-    let mut of_topic: HashMap<Uuid, Vec<usize>> = HashMap::new();
+    let mut of_topic: IdMap<Uuid, Vec<usize>> = IdMap::default();
     for (subscription, topics) in subscriptions.enumerate() {
         topics.iter().for_each(|topic| of_topic.entry(*topic).or_default().push(subscription));
     }
@@ -65,36 +97,30 @@ fn by_subscriptions<'a>(
     classes
 }
 
-/// Shares `places` among the members that had `before`: each place as many members as even loads ask for.
-fn among(before: &[&Partitions], places: &[Place]) -> Vec<BTreeSet<Place>> {
-    if places.is_empty() {
+/// Shares so many `places` among the members that had `before`: each place as many members as even loads ask for.
+fn among(before: &[&[usize]], places: usize) -> Vec<BTreeSet<usize>> {
+    if places == 0 {
         return Vec::new();
     }
     // So many members to a partition.
-    let sharing = before.len().div_ceil(places.len()).max(1);
-    let total = sharing * places.len();
+    let sharing = before.len().div_ceil(places).max(1);
+    let total = sharing * places;
     let wanted = |index: usize| total / before.len() + usize::from(index < total % before.len());
-    let mut holders: BTreeMap<Place, usize> = places.iter().map(|place| (*place, 0)).collect();
-    let mut own: Vec<BTreeSet<Place>> = Vec::with_capacity(before.len());
-    let topics = places[0].0..=places[places.len() - 1].0;
+    let mut holders = vec![0; places];
+    let mut own: Vec<BTreeSet<usize>> = Vec::with_capacity(before.len());
     for (index, before) in before.iter().enumerate() {
         let mut kept = BTreeSet::new();
-        for (topic, partitions) in before.range(topics.clone()) {
-            for place in partitions.iter().map(|partition| (*topic, *partition)) {
-                match holders.get_mut(&place) {
-                    Some(count) if *count < sharing && kept.len() < wanted(index) => {
-                        *count += 1;
-                        kept.insert(place);
-                    }
-                    _ => {}
-                }
+        for &place in *before {
+            if holders[place] < sharing && kept.len() < wanted(index) {
+                holders[place] += 1;
+                kept.insert(place);
             }
         }
         own.push(kept);
     }
     // The places with the fewest members are given away first.
-    let mut free: BTreeSet<(usize, Place)> =
-        holders.into_iter().filter(|(_, count)| *count < sharing).map(|(place, count)| (count, place)).collect();
+    let mut free: BTreeSet<(usize, usize)> =
+        holders.into_iter().zip(0..).filter(|(count, _)| *count < sharing).collect();
     for (index, own) in own.iter_mut().enumerate() {
         while own.len() < wanted(index) {
             let Some(&(count, place)) = free.iter().find(|(_, place)| !own.contains(place)) else { break };
@@ -122,8 +148,8 @@ mod tests {
 
     fn members(n: usize, before: &BTreeMap<Arc<str>, Partitions>) -> BTreeMap<Arc<str>, Wish> {
         let wish = |id: &Arc<str>| Wish {
-            topics: Arc::new([TOPIC].into()),
-            before: before.get(id).cloned().unwrap_or_default(),
+            topics: Rc::new([TOPIC].into()),
+            before: before.get(id).cloned().unwrap_or_default().into(),
         };
         (0..n).map(|i| Arc::<str>::from(format!("m{i:02}"))).map(|id| (id.clone(), wish(&id))).collect()
     }
@@ -159,7 +185,7 @@ mod tests {
             assignable.extend(topics.iter().map(|topic| (id(topic), (0..partitions(*topic)).collect())));
             members.insert(
                 member.to_string().into(),
-                Wish { topics: Arc::new(topics.iter().map(id).collect()), ..Wish::default() },
+                Wish { topics: Rc::new(topics.iter().map(id).collect()), ..Wish::default() },
             );
         }
         let (mut served, mut count) = (Partitions::new(), 0);

@@ -4,18 +4,20 @@ use super::Partitions;
 use super::assignor::{Wish, assign};
 use super::initialize::Initialize;
 use super::state::{Checked, Current, Entry, Member, ShareGroup, State, Subscription};
-use super::totals::count_work;
 use crate::group::budget::{GROUP_TOPICS_MAX, check_subscription, too_many_topics};
 use crate::group::consumer::{self, TargetEpoch};
 use crate::group::fencing::wrong_epoch_message;
 use crate::group::request::{Caller, Request};
+use crate::group::topic_names::TopicIds;
+use crate::group::work::count_work;
 use crate::group::{GROWTH_RETRY_MS, Groups, Step};
 use corelog_base::{ErrorCode, Now};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::Str;
 use corelog_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use corelog_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// The member leaves.
@@ -231,9 +233,10 @@ impl Beat {
     /// Takes what the member says of itself; true where it wants other topics.
     fn subscribe(&mut self, caller: &Caller, request: &ShareGroupHeartbeatRequest) -> bool {
         let before = self.next.members.get(&self.id);
-        let topics: Option<BTreeSet<Arc<str>>> =
-            request.subscribed_topic_names.as_ref().map(|names| names.iter().map(|name| Arc::from(&**name)).collect());
-        let changed = topics.as_ref().is_some_and(|topics| before.is_none_or(|it| *it.topics != *topics));
+        let names = request.subscribed_topic_names.as_ref();
+        let topics = names.map(|names| names.iter().map(|name| Arc::from(&**name)).collect());
+        let topics = topics.map(|topics| self.next.totals.subscriptions.shared(&topics, &self.next.totals.subscribers));
+        let changed = topics.as_ref().is_some_and(|topics| before.is_none_or(|it| it.topics != *topics));
         let rack = request.rack_id.as_deref().or_else(|| before?.rack.as_deref());
         let (client_id, client_host) = (caller.client_id.as_str(), caller.client_host.as_str());
         let same =
@@ -243,7 +246,7 @@ impl Beat {
                 rack: rack.map(Arc::from),
                 client_id: client_id.into(),
                 client_host: client_host.into(),
-                topics: topics.or_else(|| before.map(|it| (*it.topics).clone())).unwrap_or_default(),
+                topics: topics.or_else(|| before.map(|it| it.topics.clone())).unwrap_or_default(),
             };
             self.take(Entry::Subscription(self.id.clone(), Some(subscription)));
         }
@@ -268,17 +271,10 @@ impl Beat {
         if last.epoch >= self.next.epoch || !last.is_next_due(interval_ms, self.now) {
             return Ok(());
         }
-        count_work(self.next.members.len() + self.next.totals.topic_names);
-        // Members mostly have the same subscription, whose names are resolved once.
-        let mut resolved: BTreeMap<_, Arc<BTreeSet<_>>> = BTreeMap::new();
-        // Subscriptions overlap, and a look-up in the image is slower.
-        let (mut members, mut by_name) = (BTreeMap::new(), std::collections::HashMap::new());
+        count_work(self.next.members.len());
+        let (mut members, mut ids) = (BTreeMap::new(), TopicIds::new(image));
         for (id, member) in &self.next.members {
-            let ids = member
-                .topics
-                .iter()
-                .filter_map(|name| *by_name.entry(name).or_insert_with(|| Some(image.topic_by_name(name)?.id)));
-            let topics = resolved.entry(Arc::as_ptr(&member.topics)).or_insert_with(|| Arc::new(ids.collect())).clone();
+            let topics = ids.of(&member.topics, None);
             let before = self.next.target.get(id).cloned().unwrap_or_default();
             members.insert(id.clone(), Wish { topics, before });
         }
@@ -292,8 +288,8 @@ impl Beat {
             return Err(Refusal(ErrorCode::GroupMaxSizeReached, text));
         }
         for (id, target) in assign(&members, &assignable) {
-            if self.next.target.get(&id) != Some(&target) {
-                self.take(Entry::Target(id, Some(target)));
+            if self.next.target.get(&id).is_none_or(|old| **old != target) {
+                self.take(Entry::Target(id, Some(Rc::new(target))));
             }
         }
         self.take(Entry::TargetEpoch(Some(TargetEpoch { epoch: self.next.epoch, computed: self.now })));
@@ -310,7 +306,8 @@ impl Beat {
             return false;
         }
         let mut assigned = self.next.target.get(&self.id).cloned().unwrap_or_default();
-        assigned.retain(|id, _| image.topic_by_id(id).is_some_and(|topic| member.topics.contains(&*topic.name)));
+        Rc::make_mut(&mut assigned)
+            .retain(|id, _| image.topic_by_id(id).is_some_and(|topic| member.topics.contains(&*topic.name)));
         let current = Current {
             epoch: target_epoch,
             previous_epoch: if reached { member.previous_epoch } else { member.epoch },

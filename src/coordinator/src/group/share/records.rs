@@ -52,7 +52,7 @@ pub fn record(group: &str, entry: &Entry) -> Record {
         }
         Entry::Target(id, value) => {
             let key = ShareGroupTargetAssignmentMemberKey { group_id, member_id: member(id) };
-            encode(TARGET, &key, value.as_ref().map(target_of))
+            encode(TARGET, &key, value.as_deref().map(target_of))
         }
         Entry::Current(id, value) => {
             let key = ShareGroupCurrentMemberAssignmentKey { group_id, member_id: member(id) };
@@ -98,7 +98,7 @@ pub fn read(
         TARGET => {
             let key = ShareGroupTargetAssignmentMemberKey::decode(key, 0)?;
             let value = decode_value(value, |v: ShareGroupTargetAssignmentMemberValue| {
-                partitions(v.topic_partitions.iter().map(|t| (t.topic_id, &t.partitions[..])))
+                partitions(v.topic_partitions.iter().map(|t| (t.topic_id, &t.partitions[..]))).into()
             })?;
             (own(&key.group_id), Entry::Target(own(&key.member_id), value))
         }
@@ -107,7 +107,7 @@ pub fn read(
             let value = decode_value(value, |v: ShareGroupCurrentMemberAssignmentValue| Current {
                 epoch: v.member_epoch,
                 previous_epoch: v.previous_member_epoch,
-                assigned: partitions(v.assigned_partitions.iter().map(|t| (t.topic_id, &t.partitions[..]))),
+                assigned: partitions(v.assigned_partitions.iter().map(|t| (t.topic_id, &t.partitions[..]))).into(),
             })?;
             (own(&key.group_id), Entry::Current(own(&key.member_id), value))
         }

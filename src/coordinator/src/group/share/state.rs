@@ -1,12 +1,15 @@
 //! The state of a share group and the entries that change it.
 
 use super::Partitions;
-use super::totals::{Topics, Totals, count_work};
+use super::totals::Totals;
 use crate::group::consumer::TargetEpoch;
 use crate::group::effects::AppendId;
+use crate::group::topic_names::TopicNames;
+use crate::group::work::count_work;
 use corelog_base::state_budget::Charge;
 use corelog_base::{Instant, Now, Uuid};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// A member.
@@ -19,13 +22,13 @@ pub struct Member {
     /// Its address as Java prints it.
     pub client_host: Arc<str>,
     /// The topics it wants, in order of their names.
-    pub topics: Topics,
+    pub topics: TopicNames,
     /// The target it has reached.
     pub epoch: i32,
     /// The one before.
     pub previous_epoch: i32,
     /// What it may fetch.
-    pub assigned: Partitions,
+    pub assigned: Rc<Partitions>,
 }
 
 /// What a member's own record says.
@@ -34,7 +37,7 @@ pub struct Subscription {
     pub rack: Option<Arc<str>>,
     pub client_id: Arc<str>,
     pub client_host: Arc<str>,
-    pub topics: BTreeSet<Arc<str>>,
+    pub topics: TopicNames,
 }
 
 /// What a member has.
@@ -42,7 +45,7 @@ pub struct Subscription {
 pub struct Current {
     pub epoch: i32,
     pub previous_epoch: i32,
-    pub assigned: Partitions,
+    pub assigned: Rc<Partitions>,
 }
 
 /// The partitions whose progress the share coordinator keeps for this group.
@@ -95,7 +98,7 @@ pub enum Entry {
     /// The epoch of the target.
     TargetEpoch(Option<TargetEpoch>),
     /// A member's target.
-    Target(Arc<str>, Option<Partitions>),
+    Target(Arc<str>, Option<Rc<Partitions>>),
     /// What a member has.
     Current(Arc<str>, Option<Current>),
     /// Which partitions' progress is kept.
@@ -123,7 +126,7 @@ pub struct State {
     pub hash: i64,
     pub target_epoch: TargetEpoch,
     pub members: BTreeMap<Arc<str>, Member>,
-    pub target: BTreeMap<Arc<str>, Partitions>,
+    pub target: BTreeMap<Arc<str>, Rc<Partitions>>,
     pub progress: Progress,
     pub totals: Totals,
 }
@@ -159,7 +162,7 @@ impl State {
             Entry::Epoch(value) => (self.epoch, self.hash) = value.unwrap_or((self.epoch, self.hash)),
             Entry::Subscription(id, None) => {
                 if let Some(member) = self.members.remove(id) {
-                    self.totals.resubscribe(&member.topics, &BTreeSet::new());
+                    self.totals.resubscribe(&member.topics, &TopicNames::default());
                 }
             }
             Entry::Subscription(id, Some(value)) => {
@@ -208,7 +211,7 @@ impl State {
             rack: it.rack.clone(),
             client_id: it.client_id.clone(),
             client_host: it.client_host.clone(),
-            topics: (*it.topics).clone(),
+            topics: it.topics.clone(),
         };
         let current =
             |it: &Member| Current { epoch: it.epoch, previous_epoch: it.previous_epoch, assigned: it.assigned.clone() };
@@ -244,7 +247,7 @@ impl State {
     pub fn is_target_complete(&self) -> bool {
         count_work(self.target.len());
         let mut assigned = Partitions::new();
-        for (topic, partitions) in self.target.values().flatten() {
+        for (topic, partitions) in self.target.values().flat_map(|target| target.iter()) {
             assigned.entry(*topic).or_default().extend(partitions);
         }
         self.progress

@@ -1,6 +1,7 @@
 //! A share group's life: joining, the beginning of partitions, assignment, leaving, its log read back.
 
 use super::*;
+use crate::group::work::WORK;
 use crate::group::{Answer, Caller, Effects, GroupConfig, Groups, Record, Request, Step, Token};
 use crate::machine::{Entry as LogEntry, Machine};
 use crate::test_log::Writing;
@@ -411,9 +412,9 @@ fn stable_group(members: usize) -> Harness {
 }
 
 fn work_of(h: &mut Harness, request: ShareGroupHeartbeatRequest) -> usize {
-    totals::WORK.set(0);
+    WORK.set(0);
     assert_eq!(error_of(h, request), ErrorCode::None);
-    totals::WORK.get()
+    WORK.get()
 }
 
 fn idle_beat(h: &mut Harness) -> usize {
@@ -459,13 +460,13 @@ fn members_time_out_one_per_step_and_again_if_their_removal_fails() {
     let mut h = stable_group(50);
     for outcome in [Err(ErrorCode::NotEnoughReplicas), Ok(())] {
         h.later(60_000);
-        totals::WORK.set(0);
+        WORK.set(0);
         for left in (0..50).rev() {
             h.step(|groups, step| groups.on_timer(step));
             assert_eq!(h.groups.shares["g"].tail.members.len(), left);
         }
         h.settle(outcome);
-        assert!(totals::WORK.get() <= 10 * 50, "{}", totals::WORK.get());
+        assert!(WORK.get() <= 10 * 50, "{}", WORK.get());
     }
 }
 
@@ -479,5 +480,5 @@ fn identical_subscriptions_are_counted_and_stored_once() {
     }
     let state = &h.groups.shares["g"].tail;
     assert_eq!(state.totals.topic_names, 2_000);
-    assert!(Arc::ptr_eq(&state.members["m0"].topics, &state.members["m129"].topics));
+    assert!(std::ptr::eq(&*state.members["m0"].topics, &*state.members["m129"].topics));
 }

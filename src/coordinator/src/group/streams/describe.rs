@@ -1,10 +1,10 @@
 //! StreamsGroupDescribe (`StreamsGroup.asDescribedGroup`): what is committed, as Kafka answers.
 
-use super::StreamsGroup;
 use super::configure::{Configured, ConfiguredSubtopology};
 use super::entry::Metadata;
 use super::task_offsets::describe_offsets;
 use super::tasks::{TaskSets, without_epochs};
+use super::view::StreamsView;
 use crate::group::{Groups, str_of};
 use corelog_protocol::Str;
 use corelog_protocol::messages::StreamsGroupTopologyValue;
@@ -32,20 +32,20 @@ impl Groups {
     }
 }
 
-fn described(id: &Str, group: &StreamsGroup) -> DescribedGroup {
-    let ready = group.configured.as_deref().filter(|configured| configured.is_ready());
+fn described(id: &Str, group: &StreamsView) -> DescribedGroup {
+    let ready = group.configured.filter(|configured| configured.is_ready());
     DescribedGroup {
         group_id: id.clone(),
         group_state: Str::from_static(group.state().name()),
-        group_epoch: group.group_epoch(),
-        assignment_epoch: group.target_epoch(),
-        topology: ready.map(of_configured).or_else(|| group.topology.as_deref().map(of_written)),
+        group_epoch: group.epoch,
+        assignment_epoch: group.target_epoch,
+        topology: ready.map(of_configured).or_else(|| group.topology.map(of_written)),
         members: group.members.iter().map(|(id, member)| described_member(group, id, member)).collect(),
         ..Default::default()
     }
 }
 
-fn described_member(group: &StreamsGroup, id: &Arc<str>, member: &Metadata) -> Member {
+fn described_member(group: &StreamsView, id: &Arc<str>, member: &Metadata) -> Member {
     let current = group.current_of(id);
     let target = group.target.get(id);
     let offsets = group.task_offsets.get(id).cloned().unwrap_or_default();

@@ -29,6 +29,7 @@ mod task_offsets;
 mod tasks;
 mod timers;
 mod topology;
+mod view;
 mod write;
 
 pub use entry::Entry;
@@ -36,6 +37,7 @@ pub use heartbeat::Answered;
 pub use status::MISSING_INTERNAL_TOPICS;
 
 use crate::group::consumer::TargetEpoch;
+use crate::group::put;
 use crate::group::refresh::Refresh;
 use configure::Configured;
 use corelog_base::invariants::ENTRIES_CHECKED_MAX;
@@ -158,17 +160,7 @@ impl StreamsGroup {
 
     /// Where it stands. Looks at every member.
     pub fn state(&self) -> StreamsState {
-        if self.members.is_empty() {
-            StreamsState::Empty
-        } else if self.topology.as_ref().is_none_or(|topology| topology.epoch != self.validated()) {
-            StreamsState::NotReady
-        } else if self.group_epoch() > self.target_epoch() {
-            StreamsState::Assigning
-        } else if self.members.keys().all(|id| self.current_of(id).is_reconciled_to(self.target_epoch())) {
-            StreamsState::Stable
-        } else {
-            StreamsState::Reconciling
-        }
+        self.view().state()
     }
 
     /// True without members.
@@ -285,12 +277,5 @@ impl StreamsGroup {
             }
         }
         assert!(self.holders.is_same(&counted), "who has what is counted");
-    }
-}
-
-fn put<T>(map: &mut BTreeMap<Arc<str>, T>, id: &Arc<str>, value: Option<T>) -> Option<T> {
-    match value {
-        Some(value) => map.insert(id.clone(), value),
-        None => map.remove(id),
     }
 }

@@ -1,13 +1,13 @@
 //! Entries on their way into the log, as those of consumer groups: they count when they are handed to the log, answers
 //! wait, and a failed write is taken back with all that the group has on its way since.
 
+use super::view::StreamsView;
 use super::{Entry, StreamsGroup};
 use crate::group::Groups;
 use crate::group::effects::Effects;
 use crate::group::in_flight::Then;
-use crate::group::write::Done;
+use crate::group::write::{Before, Done};
 use corelog_base::Now;
-use std::borrow::Cow;
 use std::sync::Arc;
 
 impl Groups {
@@ -30,26 +30,20 @@ impl Groups {
         entries.iter().any(|entry| matches!(entry, Entry::Epoch(Some(epoch)) if epoch.epoch > before))
     }
 
-    /// The group as the log has it: what is on its way is taken back, in a copy. `None` where the log has none.
-    pub(in crate::group) fn committed_streams(&self, id: &str) -> Option<Cow<'_, StreamsGroup>> {
-        let now = self.streams.get(id);
-        if !self.is_writing(id) {
-            return now.map(Cow::Borrowed);
-        }
-        let mut group = now.cloned();
-        for (_, then) in self.in_flight.iter().rev() {
-            if let Then::Group(write) = then
-                && **write.group() == *id
-            {
-                write.before_streams(&mut group);
+    /// The group without its uncommitted writes. `None` where the log has none.
+    pub(in crate::group) fn committed_streams(&self, id: &str) -> Option<StreamsView<'_>> {
+        let mut group = self.streams.get(id).map(StreamsGroup::view);
+        for done in self.uncommitted(id) {
+            match (done, &mut group) {
+                (Done::Replaced(Before::Streams(before)), group) => *group = Some(before.view()),
+                (Done::Replaced(Before::Classic(_) | Before::Consumer(_)) | Done::Streams(_, true), group) => {
+                    *group = None;
+                }
+                (Done::Streams(undo, false), Some(group)) => undo.iter().rev().for_each(|undo| group.undo(undo)),
+                (Done::Streams(..), None) | (Done::Entries(..), _) => {}
             }
         }
-        // What follows from a topology that is on its way is not told.
-        let same = |group: &StreamsGroup| now.is_some_and(|now| now.topology == group.topology);
-        if let Some(group) = group.as_mut().filter(|group| !same(group)) {
-            group.configured = None;
-        }
-        group.map(Cow::Owned)
+        group
     }
 
     /// Takes back a failed write and, before it, all that the group has on its way since.

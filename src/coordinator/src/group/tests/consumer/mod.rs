@@ -11,5 +11,6 @@ mod regexes;
 mod statics;
 mod support;
 mod table;
+mod work;
 
 pub use support::{group_setting, removed, topic};

@@ -73,7 +73,7 @@ fn member(state: MemberState, assigned: &[i32], revoking: &[i32]) -> ConsumerMem
         epoch: 1,
         previous_epoch: 0,
         state,
-        topics: Rc::new(["t".into()].into()),
+        topics: ["t".into()].into_iter().collect(),
         assigned: owned(assigned, 1).into(),
         revoking: owned(revoking, 1).into(),
         ..ConsumerMember::new("m".into())
@@ -133,7 +133,7 @@ fn a_later_versions_state_is_left_only_with_empty_hands() {
 fn a_topic_not_asked_for_any_more_is_taken_at_once() {
     let (group, loader) = world_of(&[]);
     let mut member = member(Stable, &[0, 1], &[]);
-    member.topics = Rc::new(["u".into()].into());
+    member.topics = ["u".into()].into_iter().collect();
     let step = |says: Option<&Partitions>| {
         let step = Reconcile {
             group: &group,
