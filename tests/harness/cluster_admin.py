@@ -164,6 +164,11 @@ class ClusterAdmin:
             return True
         return False
 
+    def throttle_followers(self, rate: int) -> None:
+        configs = [{"Name": "follower.replication.throttled.rate", "Value": str(rate)}]
+        all_brokers = {"ResourceType": 4, "ResourceName": "", "Configs": configs}
+        assert self.ask(44, 1, Resources=[all_brokers])["Responses"][0]["ErrorCode"] == 0
+
     def reassign(self, topic, replicas, partition=0, wait=True, via=None):
         """`replicas=None` cancels."""
         response = self.ask(45, 0, via, Topics=[{"Name": topic, "Partitions": [{"PartitionIndex": partition, "Replicas": replicas}]}])

@@ -62,6 +62,13 @@ BUGS = [
         "self.is_replicated(self.handover.leader_acks_end)",
         "true",
     ),
+    Bug(
+        "a new replica joins without a sync",
+        "handover",
+        "server/src/shard/replication/fetcher.rs",
+        "partition.offset_to_sync_before_joining()",
+        "None",
+    ),
     # Evidence for a removal
     Bug(
         "a truncation forgets an unclean election",

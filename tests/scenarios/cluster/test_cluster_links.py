@@ -67,6 +67,17 @@ def test_followers_pipeline_over_a_slow_link_and_java_nodes_get_plain_fetches(ma
     assert stored(cluster, "far") == list(range(1200))
 
 
+def test_a_throttled_move_over_a_slow_link_gets_more_than_one_fetch_size_per_round_trip(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], replica_fetch_max_bytes=1000)
+    behind_links(cluster, round_trip=0.2)
+    cluster.start().create_topic("far", [[1]], follower_replication_throttled_replicas="*")
+    cluster.throttle_followers(50_000_000)
+    produce(cluster, "far", range(5000))
+    cluster.reassign("far", [2])
+    assert stored(cluster, "far") == list(range(5000))
+    assert 0 < metric(cluster[2], PIPELINED) < len(cluster[2].batches("far")) // 2
+
+
 @pytest.mark.parametrize("is_controller", [False, True])
 def test_a_killed_leader_is_fenced_within_its_session_and_a_restart_in_place_is_not(make_cluster, is_controller):
     cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=0, **NO_TIMEOUTS)

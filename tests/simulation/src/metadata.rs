@@ -206,6 +206,16 @@ impl Metadata {
         if new.isr.len() >= self.min_isr {
             self.last_full_isr.insert(id, new.isr.clone());
         }
+        let is_on_lost_disk = |id: &BrokerId| {
+            let directory = new.directory_of(*id);
+            directory != Uuid::LOST && self.image().broker(*id).is_some_and(|it| !it.is_online(directory))
+        };
+        let has_joined =
+            |id: &BrokerId| old.leader != BrokerId::NONE && new.replicas == old.replicas && !old.isr.contains(id);
+        assert!(
+            !new.isr.iter().any(|id| has_joined(id) && is_on_lost_disk(id)),
+            "a replica on a failed disk joined the ISR: {new:?}"
+        );
         let is_behind = |id: &BrokerId| new.replicas.contains(id) && !new.isr.contains(id);
         let is_early = is_completed && old.adding_replicas.iter().any(is_behind);
         assert!(!is_early, "a reassignment ended before its new replicas were in sync: {old:?} became {new:?}");

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// The log end and start offset of a follower that has not fetched in this leader epoch.
 const UNKNOWN_OFFSET: Offset = Offset(-1);
+/// A replica that a reassignment adds has to reach a log end that is at most so old.
+const SAMPLE_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// What a fetch says about the follower that sent it.
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +51,8 @@ pub struct FollowerProgress {
     joining: bool,
     /// Fetches received before this time cannot add it to the ISR: they were sent before the replica went offline.
     joins_from: Instant,
+    /// A reassignment adds it, and it is not in the ISR.
+    is_new: bool,
 }
 
 impl FollowerProgress {
@@ -64,6 +68,7 @@ impl FollowerProgress {
             previous_fetch: None,
             joining: false,
             joins_from: Instant(0),
+            is_new: false,
         }
     }
 }
@@ -137,6 +142,7 @@ impl Isr {
         for follower in &mut self.followers {
             let is_offline = registration.directory_of(follower.id) == Uuid::LOST;
             follower.joining &= !is_offline;
+            follower.is_new = registration.is_copying_to(follower.id);
             follower.joins_from = match is_offline {
                 false => Instant(0),
                 // It may lack records, and joining is its only way out of the ELR.
@@ -220,12 +226,15 @@ impl Isr {
         let previous = previous.filter(|(_, end)| fetch.offset >= *end);
         let caught_up_at = if fetch.offset >= log_end { Some(now) } else { previous.map(|(at, _)| at) };
         follower.caught_up_at = caught_up_at.unwrap_or(follower.caught_up_at);
-        let eligible = fetch.eligible && now >= follower.joins_from;
+        let is_recent = !follower.is_new || now.since(follower.caught_up_at) <= SAMPLE_AGE_MAX;
+        let eligible = fetch.eligible && now >= follower.joins_from && is_recent;
         follower.joining = eligible && (caught_up_at.is_some() || (follower.joining && in_flight.is_some()));
         (follower.log_end, follower.log_start) = (fetch.offset, fetch.log_start);
         follower.broker_epoch = fetch.broker_epoch;
         let has_all_committed = fetch.offset >= high_watermark.max(self.epoch_start);
-        if !eligible || !has_all_committed || self.proposed.is_some() || self.committed.contains(&fetch.id) {
+        // Below the minimum ISR the high watermark stands still, and can be far behind the acknowledged records.
+        let may_join = if follower.is_new { follower.joining } else { eligible };
+        if !may_join || !has_all_committed || self.proposed.is_some() || self.committed.contains(&fetch.id) {
             return self.propose_handover(now);
         }
         // A new member gets the whole of replica.lag.time.max.ms.

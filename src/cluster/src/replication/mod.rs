@@ -4,6 +4,7 @@
 mod compaction;
 mod fetch_session;
 mod isr;
+mod new_replica;
 mod pipeline;
 mod refused_batches;
 mod replica_faults;
@@ -15,6 +16,7 @@ mod under_replicated;
 pub use compaction::{assumed_compaction, reported_compaction};
 pub use fetch_session::{FetchPosition, FetchSession, NextFetch};
 pub use isr::{FollowerFetch, FollowerProgress, Isr, IsrChange};
+pub use new_replica::NewReplica;
 pub use pipeline::{FetchWindow, Generation, ReadCursor, ReadPosition};
 pub use refused_batches::{FirstBatch, RefusedBatches};
 pub use replica_faults::{Repair, ReplicaFault, ReplicaStanding};

@@ -46,6 +46,16 @@ fn a_follower_joins_only_if_eligible_and_at_the_high_watermark_and_the_epoch_sta
 }
 
 #[test]
+fn a_new_replica_joins_only_at_a_recent_log_end() {
+    let moving = PartitionRegistration { adding_replicas: vec![BrokerId(3)], ..registration(&[1], 0) };
+    let mut isr = Isr::new(&moving, Offset(0), second(0));
+    let fetches = [(10, 50, 1), (20, 60, 1), (60, 90, 9), (90, 95, 10)];
+    let joins =
+        fetches.map(|(offset, end, at)| isr.record_fetch(fetch(3, offset), Offset(end), Offset(10), second(at)));
+    assert_eq!(joins, [false, false, false, true]);
+}
+
+#[test]
 fn a_leader_hands_over_only_when_each_in_sync_follower_has_what_it_acknowledged() {
     let mut isr = leader(&[1, 2, 3], 0);
     isr.note_leader_ack(Offset(10));

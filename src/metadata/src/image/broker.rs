@@ -138,6 +138,11 @@ impl BrokerRegistration {
         }
     }
 
+    /// True if it has reported the disk of `directory` as failed, or has started without it.
+    pub fn has_lost_disk(&self, directory: Uuid) -> bool {
+        directory != Uuid::LOST && !self.is_online(directory)
+    }
+
     /// The directory of a new replica. It is "unassigned" where the broker has a choice.
     pub fn default_directory(&self) -> Uuid {
         match self.log_dirs[..] {

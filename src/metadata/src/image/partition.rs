@@ -203,6 +203,16 @@ impl PartitionRegistration {
         [&self.isr, &self.elr, &self.last_known_elr].iter().any(|brokers| brokers.contains(&broker))
     }
 
+    /// True if a reassignment adds `broker`, and it is not in sync.
+    pub fn is_copying_to(&self, broker: BrokerId) -> bool {
+        self.adding_replicas.contains(&broker) && !self.isr.contains(&broker)
+    }
+
+    /// True if `isr` lacks only replicas that a reassignment adds.
+    pub fn lacks_only_adding_replicas(&self, isr: &[BrokerId]) -> bool {
+        self.replicas.iter().all(|id| isr.contains(id) || self.adding_replicas.contains(id))
+    }
+
     /// True while a reassignment is under way.
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()

@@ -9,7 +9,7 @@ use corelog_log::gaps::{Compaction, Fetch};
 use corelog_log::removal::Disposal;
 use corelog_log::{AppendError, EpochEnd, FetchedBatches, Truncation};
 use corelog_metadata::{CleanSince, PartitionRegistration};
-use corelog_ring::runtime;
+use corelog_ring::{clock, runtime};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +50,13 @@ impl Partition {
     /// `flush.messages` asks.
     pub fn fetch_position(&self) -> Option<FetchPosition> {
         self.end_position().filter(|position| self.state.borrow().log.committable_offset() == position.offset)
+    }
+
+    /// What has to be durable before this replica's next fetch, if a reassignment adds it and that fetch could let it join.
+    pub fn offset_to_sync_before_joining(&self) -> Option<Offset> {
+        self.state.borrow().new_replica.as_ref()?;
+        let (end, lag) = (self.end_offset(), self.follower_lag());
+        self.state.borrow_mut().new_replica.as_mut()?.required_offset(end, lag, clock::mono())
     }
 
     /// Where the next fetched records belong, also while earlier ones are being written.

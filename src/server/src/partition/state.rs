@@ -4,7 +4,7 @@ use super::acks::Acks;
 use super::follower::LeaderOffsets;
 use corelog_base::invariants::{self, Violation, require};
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
-use corelog_cluster::replication::Isr;
+use corelog_cluster::replication::{Isr, NewReplica};
 use corelog_log::{FirstSequence, Log};
 use corelog_metadata::{CleanSince, LeaderRecoveryState, PartitionRegistration};
 use std::sync::Arc;
@@ -46,6 +46,8 @@ pub struct State<A = Acks> {
     pub is_restored: bool,
     /// As the registration says.
     is_in_isr: bool,
+    /// Present while a reassignment adds this replica, until it is in the ISR.
+    pub new_replica: Option<Box<NewReplica>>,
     /// The last leader epoch in which this replica was in the ISR, or the leader found no divergence.
     matched_in: LeaderEpoch,
     registration: Option<Arc<PartitionRegistration>>,
@@ -69,6 +71,7 @@ impl<A> State<A> {
             awaits_remote_tier: self.awaits_remote_tier,
             is_restored: self.is_restored,
             is_in_isr: self.is_in_isr,
+            new_replica: self.new_replica,
             matched_in: self.matched_in,
             registration: self.registration,
         };
@@ -95,6 +98,7 @@ impl State {
             awaits_remote_tier: false,
             is_restored: false,
             is_in_isr: false,
+            new_replica: None,
             matched_in: LeaderEpoch(0),
             registration: None,
         }
@@ -119,6 +123,7 @@ impl State {
             isr.apply(&registration, now);
         }
         self.is_in_isr = registration.isr.contains(&node);
+        self.new_replica = registration.is_copying_to(node).then(|| self.new_replica.take().unwrap_or_default());
         if self.is_in_isr {
             self.matched_in = registration.leader_epoch;
         }
@@ -246,7 +251,23 @@ impl State {
 
     /// `min.insync.replicas`, at most the number of replicas.
     pub fn effective_min_isr(&self) -> usize {
-        usize::try_from(self.min_isr).unwrap_or(1).min(self.registration().map_or(1, |r| r.replicas.len()))
+        let count = |it: &PartitionRegistration| match it.adding_replicas.len() {
+            adding @ 1.. if self.may_ignore_adding_replicas(it) => it.replicas.len().saturating_sub(adding),
+            _ => it.replicas.len(),
+        };
+        usize::try_from(self.min_isr).unwrap_or(1).min(self.registration().map_or(1, count))
+    }
+
+    /// A move must not stop the writes of a topic with fewer replicas than its minimum. But a Java or older controller counts
+    /// the adding replicas, and relies on a high watermark that stands still once it has put one in the ELR.
+    #[cold]
+    fn may_ignore_adding_replicas(&self, registration: &PartitionRegistration) -> bool {
+        // The response to AlterPartition does not name the ELR, so each change since the registration must have been an expansion.
+        let has_only_grown = self.isr().is_none_or(|isr| {
+            let changes = isr.partition_epoch().0 - registration.partition_epoch.0;
+            usize::try_from(changes).is_ok_and(|changes| isr.committed().len() == registration.isr.len() + changes)
+        });
+        has_only_grown && registration.elr.is_empty() && registration.lacks_only_adding_replicas(&registration.isr)
     }
 
     pub fn has_min_isr(&self) -> bool {

@@ -9,6 +9,7 @@ use crate::scenario::eventually;
 use crate::workload::{Client, operator, write_with_leader_ack};
 use corelog::metadata::PartitionRegistration;
 use corelog::ring::runtime::spawn;
+use corelog::ring::sim::Crash;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -19,7 +20,7 @@ pub(super) async fn run(drill: &Drill) {
     drill.create_with_segments(false, "50000").await;
     drill.configure("min.insync.replicas", pick(&["1", "2", "3"])).await;
     let acknowledged = Acknowledged::default();
-    let _producers = [(); 2].map(|()| spawn(produce(drill.client(), acknowledged.clone())));
+    let producers = [(); 2].map(|()| spawn(produce(drill.client(), acknowledged.clone())));
     for _ in 0..4 {
         pause(100..400).await;
         let old_leader = drill.replicas()[0];
@@ -36,6 +37,19 @@ pub(super) async fn run(drill: &Drill) {
             count("leaders that handed over");
         }
     }
+    drop(producers);
+    move_before_power_cut(drill, &acknowledged).await;
+}
+
+/// The new replica is the only copy when it loses power.
+async fn move_before_power_cut(drill: &Drill, acknowledged: &Acknowledged) {
+    drill.wait_until_in_sync().await;
+    pause(2500..3000).await;
+    let replicas = drill.state().expect("the topic").replicas;
+    let spare = drill.cluster.brokers().iter().find(|node| !replicas.contains(&node.id)).expect("a fourth broker");
+    reassign(drill, &[spare]).await;
+    drill.restart(spare, Some(Crash::PowerCut)).await;
+    check_kept(spare, acknowledged);
 }
 
 async fn produce(mut client: Client, acknowledged: Acknowledged) {

@@ -132,7 +132,10 @@ fn check_isr(
     }
     // A member that restarted since its last fetch may have lost what it fetched.
     let is_eligible = |(id, epoch)| {
-        let broker = image.broker(BrokerId(id));
+        let id = BrokerId(id);
+        // A fetch that was in flight when the disk failed must not take the replica back.
+        let broker =
+            image.broker(id).filter(|it| partition.isr.contains(&id) || !it.has_lost_disk(partition.directory_of(id)));
         broker.is_some_and(|broker| broker.is_active() && [ANY_EPOCH, broker.epoch].contains(&epoch))
     };
     if members.all(is_eligible) { Ok(isr) } else { Err(ErrorCode::IneligibleReplica) }

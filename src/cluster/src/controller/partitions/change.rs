@@ -162,7 +162,8 @@ impl PartitionChange<'_> {
     }
 
     fn needs_elr(&self) -> bool {
-        self.uses_elr() && self.target.isr.len() < self.draft.min_isr(self.topic).min(self.target.replicas.len())
+        let isr = &self.target.isr;
+        self.uses_elr() && isr.len() < self.draft.min_isr(self.topic) && !self.target.lacks_only_adding_replicas(isr)
     }
 
     fn prefers_first_replica(&self) -> bool {

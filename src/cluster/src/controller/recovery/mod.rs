@@ -198,7 +198,12 @@ impl Recovery {
             let Some(id) = self.due.pop_first() else { return };
             let Some(partition) = self.partitions.get_mut(&id) else { continue };
             let Some(topic) = self.seen.topic_by_id(&id.topic_id) else { continue };
-            let replicas = partition.replicas(&self.seen, sessions, now);
+            let mut replicas = partition.replicas(&self.seen, sessions, now);
+            // Without its reassignment the partition would wait for an old replica, and lose nothing.
+            let is_partial_copy = |it: &Replica| it.standing == Standing::Other && partition.state.is_copying_to(it.id);
+            if replicas.iter().all(|it| !it.can_lead || is_partial_copy(it)) {
+                replicas.retain(|it| !is_partial_copy(it));
+            }
             let waited = partition.unblocked_at.map_or(Duration::ZERO, |since| now.since(since));
             let verdict = match compares_logs(&self.seen, &partition.state) {
                 true => choice::decide(&replicas, draft.allows_unclean_election(&topic.name), waited, timeouts),

@@ -1,6 +1,6 @@
-//! A leader that could go on is replaced only after its answer.
+//! When a replica may join the ISR, or replace a leader that could go on.
 
-use super::quorum::{Cluster, registration};
+use super::quorum::{Cluster, dirs, registration};
 use super::*;
 use corelog_metadata::features::{LEADER_HANDOVER, METADATA_VERSION_DEFAULT};
 use corelog_protocol::messages::ElectLeadersRequest;
@@ -70,4 +70,24 @@ fn an_answer_that_was_no_longer_needed_does_not_count_for_the_next_request() {
     report_damage(&mut cluster);
     assert_eq!(cluster.propose(&[1, 2, 3], |it| it.partition_epoch = asked_in), ErrorCode::InvalidUpdateVersion);
     assert_eq!(cluster.propose(&[1, 2, 3], |_| {}), ErrorCode::NewLeaderElected);
+}
+
+#[test]
+fn a_replica_on_a_failed_disk_does_not_join_the_isr_again() {
+    let mut cluster = cluster();
+    cluster.assign(3, dirs(3)[0]);
+    cluster.beat(3, |it| it.offline_log_dirs = vec![dirs(3)[0]]);
+    assert_eq!(cluster.propose(&[1, 2, 3], |_| {}), ErrorCode::IneligibleReplica);
+    cluster.assign(3, dirs(3)[1]);
+    assert_eq!(cluster.propose(&[1, 2, 3], |_| {}), ErrorCode::None);
+}
+
+#[test]
+fn a_new_replica_that_fails_does_not_stop_the_high_watermark_of_an_only_replica() {
+    let mut cluster = cluster();
+    cluster.reassign(Some(&[1]));
+    cluster.reassign(Some(&[4]));
+    cluster.propose(&[1, 4], |_| {});
+    cluster.beat(4, |it| it.want_fence = true);
+    assert_eq!(cluster.state(), "1 [1] []");
 }

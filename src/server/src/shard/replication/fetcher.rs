@@ -5,6 +5,7 @@ use super::throttles::Side;
 use super::{by_topic, pipelined_fetches};
 use crate::shard::Shard;
 use crate::shard::cluster::{broker_connection, broker_node};
+use crate::shard::maintenance::flush::flush;
 use crate::shard::maintenance::stray_room;
 use corelog_base::local::Event;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset, TopicIdPartition, Uuid};
@@ -58,6 +59,8 @@ pub(super) struct Fetcher {
     pub(super) fetches: Cell<u64>,
     /// The leader has ignored a request to pipeline, since the last failure.
     is_plain_leader: Cell<bool>,
+    /// Of the last session that was to be pipelined.
+    round_trip_time: Cell<Duration>,
 }
 
 /// A replica fetcher, for metrics.
@@ -140,6 +143,7 @@ impl Fetcher {
             Some(min) => Box::pin(connection.round_trip_time(min, timeout.min(DEAD_AFTER))).await?,
             None => None,
         };
+        round_trip_time.inspect(|time| self.round_trip_time.set(*time));
         let now = shard.now().mono;
         let next = self.session.borrow_mut().next_request(now, |id| next_position(shard, id));
         let until_retry = self.session.borrow().next_retry().map(|at| at.since(now));
@@ -224,7 +228,7 @@ async fn run_fetcher(shard: Rc<Shard>, id: FetcherId, fetcher: Rc<Fetcher>) {
 }
 
 /// Where to fetch a partition from, or how long to leave it out.
-pub(super) fn next_position(shard: &Shard, id: &TopicIdPartition) -> Result<FetchPosition, Duration> {
+pub(super) fn next_position(shard: &Rc<Shard>, id: &TopicIdPartition) -> Result<FetchPosition, Duration> {
     let partition = shard.partition(id).ok_or(THROTTLE_WAIT_MAX)?;
     if let Some(time) = shard.replication.throttles.throttle_time(shard, Side::Follower, id)
         && partition.follower_lag() != Some(0)
@@ -235,7 +239,13 @@ pub(super) fn next_position(shard: &Shard, id: &TopicIdPartition) -> Result<Fetc
     if partition.follower_lag() != Some(0) && !is_in_isr(shard, id) && stray_room::must_pause(shard, &partition) {
         return Err(THROTTLE_WAIT_MAX);
     }
-    partition.fetch_position().ok_or(SHORT_POLL)
+    let position = partition.fetch_position().ok_or(SHORT_POLL)?;
+    let Some(required) = partition.offset_to_sync_before_joining() else { return Ok(position) };
+    let durable = partition.with_log(|log| log.durable_offset());
+    if durable < position.offset {
+        runtime::spawn_background(flush(shard.clone(), partition)).detach();
+    }
+    if durable < required { Err(SHORT_POLL) } else { Ok(position) }
 }
 
 /// In-sync partitions share the response, and wait while a large piece of a throttled one is sent and written. On a slow
@@ -253,7 +263,13 @@ pub(super) fn fetch_request(
     pipelined: bool,
 ) -> FetchRequest {
     let live = shard.live();
-    let is_distant = pipelined || fetcher.is_plain_leader.get();
+    let usual_bytes = live.replication.partition_max_bytes;
+    let max_bytes = |throttle: Option<u64>| match throttle {
+        // It gets one result per round trip.
+        Some(rate) if pipelined => usual_bytes.max((rate as f64 * fetcher.round_trip_time.get().as_secs_f64()) as i32),
+        Some(rate) if !fetcher.is_plain_leader.get() => usual_bytes.min(throttled_fetch_bytes(rate)),
+        _ => usual_bytes,
+    };
     let partition = |(id, position): &(TopicIdPartition, FetchPosition)| {
         let generation = if pipelined { fetcher.session.borrow().generation(id) } else { Default::default() };
         let throttle = shard.replication.throttles.rate(shard, Side::Follower, id).filter(|_| !is_in_isr(shard, id));
@@ -266,10 +282,7 @@ pub(super) fn fetch_request(
             fetch_offset: position.offset.0,
             last_fetched_epoch: position.last_fetched_epoch.0,
             log_start_offset: position.log_start.0,
-            partition_max_bytes: live
-                .replication
-                .partition_max_bytes
-                .min(throttle.filter(|_| !is_distant).map_or(i32::MAX, throttled_fetch_bytes)),
+            partition_max_bytes: max_bytes(throttle),
             ..FetchPartition::default()
         }
     };

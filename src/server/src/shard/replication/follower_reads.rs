@@ -4,8 +4,8 @@
 //! nothing per request. One whose follower lacks only the high watermark is deferred: it is watched too, and read in the rounds
 //! that send high watermarks. All others are pending and are read in every round.
 
-use super::may_join_isr;
 use super::throttles::Side;
+use super::{is_on_lost_disk, may_join_isr};
 use crate::partition::{Fetched, PREFETCHED_MAX, Partition, ReadAsk, Reader, Watch};
 use crate::shard::maintenance::index_repair::repair_damaged_indexes;
 use crate::shard::maintenance::open_files::files_are_scarce;
@@ -315,7 +315,9 @@ impl Entry {
         }
         let in_sync = partition.with_isr(|isr| isr.committed().contains(&id)) == Some(true);
         if std::mem::replace(&mut self.recorded_in, round.epoch) != round.epoch || self.sent.is_none() || !in_sync {
-            let eligible = shard.with_image(|image| may_join_isr(image, id, broker_epoch));
+            let eligible = shard.with_image(|image| {
+                may_join_isr(image, id, broker_epoch) && (in_sync || !is_on_lost_disk(image, &self.id, id))
+            });
             let sent_to = self.cursor.offset(offset);
             let fetch = FollowerFetch { id, broker_epoch, offset, sent_to, log_start, eligible };
             if partition.record_follower_fetch(&ask, fetch, received) {

@@ -158,7 +158,11 @@ impl Replication {
             under_replicated.borrow_mut().resolve(|id| shard.partition(id))
         };
         for partition in affected {
-            partition.update_isr(|isr| isr.update_eligibility(|id, epoch| may_join_isr(&image, id, epoch)));
+            partition.update_isr(|isr| {
+                isr.update_eligibility(|id, epoch| {
+                    may_join_isr(&image, id, epoch) && !is_on_lost_disk(&image, &partition.id, id)
+                })
+            });
             // DeleteRecords does not wait for a fenced follower.
             partition.watches.fire();
             self.fetchers.assign(shard, partition.id);
@@ -250,6 +254,13 @@ fn may_join_isr(image: &MetadataImage, id: BrokerId, broker_epoch: i64) -> bool 
     image
         .broker(id)
         .is_some_and(|it| !it.fenced && !it.in_controlled_shutdown && [it.epoch, -1].contains(&broker_epoch))
+}
+
+fn is_on_lost_disk(image: &MetadataImage, partition: &TopicIdPartition, id: BrokerId) -> bool {
+    image
+        .broker(id)
+        .zip(image.partition(partition))
+        .is_some_and(|(broker, it)| broker.has_lost_disk(it.directory_of(id)))
 }
 
 /// Groups neighbours of the same topic, as requests list their partitions.
