@@ -1,7 +1,8 @@
 //! AlterPartitionReassignments (KIP-455): starts and cancels moves of replicas. An ISR change completes them.
 
 use super::change::Election;
-use super::without;
+use super::handover::hands_over;
+use super::{contains_all, without};
 use crate::controller::draft::Draft;
 use crate::controller::topics::placement::check_manual_assignment;
 use crate::controller::{Decision, LocalNode, Mode, RECORDS_PER_REQUEST_MAX, Refusal};
@@ -69,17 +70,21 @@ pub(super) fn alter(
         let text = format!("The replication factor is changed from {factor} to {}", replicas.len());
         return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, text));
     }
+    start(draft, id, &current, &replicas);
+    Ok(())
+}
+
+fn start(draft: &mut Draft, id: TopicIdPartition, current: &PartitionRegistration, replicas: &[BrokerId]) {
     draft.change_partition(id, |change| {
         change.election = Election::Clean;
         let target = &mut change.target;
         // A replica that an unfinished reassignment added has still to catch up.
-        target.adding_replicas = without(&replicas, &without(&current.replicas, &current.adding_replicas));
+        target.adding_replicas = without(replicas, &without(&current.replicas, &current.adding_replicas));
         target.adding_replicas.sort();
-        target.removing_replicas = without(&current.replicas, &replicas);
+        target.removing_replicas = without(&current.replicas, replicas);
         target.removing_replicas.sort();
-        target.replicas = [&replicas[..], &target.removing_replicas].concat();
+        target.replicas = [replicas, &target.removing_replicas].concat();
     });
-    Ok(())
 }
 
 fn cancel(draft: &mut Draft, name: &str, id: TopicIdPartition, current: &PartitionRegistration) -> Result<(), Refusal> {
@@ -88,6 +93,12 @@ fn cancel(draft: &mut Draft, name: &str, id: TopicIdPartition, current: &Partiti
     }
     let replicas = without(&current.replicas, &current.adding_replicas);
     let mut isr = without(&current.isr, &current.adding_replicas);
+    // A move back ends with a handover. With an old replica out of sync it might never end.
+    let removes_leader = current.adding_replicas.contains(&current.leader);
+    if removes_leader && hands_over(draft.image(), current.leader) && contains_all(&isr, &replicas) {
+        start(draft, id, current, &replicas);
+        return Ok(());
+    }
     if isr.is_empty() {
         let available = replicas.iter().find(|id| draft.image().broker(**id).is_some_and(|broker| broker.is_active()));
         let next = available.or(replicas.first()).filter(|_| draft.allows_unclean_election(name));

@@ -59,6 +59,21 @@ fn a_reassignment_removes_the_leader_after_its_answer_or_its_shutdown() {
 }
 
 #[test]
+fn a_cancellation_removes_a_leading_new_replica_after_its_answer() {
+    let mut cluster = cluster();
+    cluster.reassign(Some(&[2, 3]));
+    cluster.propose(&[1, 2, 3], |_| {});
+    cluster.reassign(Some(&[1, 4]));
+    cluster.propose(&[2, 3, 1], |_| {});
+    let request = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
+    cluster.decide(|it, image, now| it.elect_leaders(image, &request, now));
+    cluster.reassign(None);
+    assert_eq!(leader_and_request(&cluster), (1, true));
+    assert_eq!(cluster.propose(&[2, 3, 1], |_| {}), ErrorCode::NewLeaderElected);
+    assert_eq!((&*cluster.state(), cluster.partition().is_reassigning()), ("2 [2, 3] []", false));
+}
+
+#[test]
 fn an_answer_that_was_no_longer_needed_does_not_count_for_the_next_request() {
     let mut cluster = cluster();
     report_damage(&mut cluster);
