@@ -71,7 +71,9 @@ pub fn set_stalled(dir: &LogDir, is_stalled: bool) {
             dir = %dir.path().display(),
             "log dir is stalled: a write has not completed within corelog.log.dir.stall.timeout.ms"
         ),
-        (true, false) => tracing::info!(dir = %dir.path().display(), "log dir completes writes again"),
+        (true, false) if !dir.health().has_failed() => {
+            tracing::info!(dir = %dir.path().display(), "log dir completes writes again")
+        }
         _ => {}
     }
 }
