@@ -82,6 +82,9 @@ fn start(draft: &mut Draft, id: TopicIdPartition, current: &PartitionRegistratio
         target.adding_replicas = without(replicas, &without(&current.replicas, &current.adding_replicas));
         target.adding_replicas.sort();
         target.removing_replicas = without(&current.replicas, replicas);
+        // An abandoned partial copy goes at once, as in a cancellation. It would otherwise count as an old replica.
+        let is_partial_copy = |id| current.adding_replicas.contains(&id) && !current.is_electable(id);
+        target.removing_replicas.retain(|id| current.leader == BrokerId::NONE || !is_partial_copy(*id));
         target.removing_replicas.sort();
         target.replicas = [replicas, &target.removing_replicas].concat();
     });

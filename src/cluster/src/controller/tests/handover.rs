@@ -106,3 +106,14 @@ fn a_new_replica_that_fails_does_not_stop_the_high_watermark_of_an_only_replica(
     cluster.beat(4, |it| it.want_fence = true);
     assert_eq!(cluster.state(), "1 [1] []");
 }
+
+#[test]
+fn another_target_replaces_a_partial_copy_at_once() {
+    let mut cluster = cluster();
+    cluster.reassign(Some(&[1]));
+    for target in [2, 3, 2] {
+        cluster.reassign(Some(&[target]));
+        assert_eq!(cluster.partition().replicas, [target, 1].map(BrokerId));
+        assert_eq!(cluster.partition().adding_replicas, [BrokerId(target)]);
+    }
+}
