@@ -11,22 +11,32 @@ const WRITE_BACK_DELAY: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub struct NewReplica {
-    /// Its log end when it reached the high watermark, and when it was last there.
-    caught_up: Option<(Offset, Instant)>,
+    last: Option<CaughtUpFetch>,
+}
+
+/// A fetch at or above the high watermark.
+#[derive(Clone, Copy, Debug)]
+struct CaughtUpFetch {
+    offset: Offset,
+    required: Offset,
+    at: Instant,
 }
 
 impl NewReplica {
-    /// What has to be durable before a fetch from `end`. `lag` is behind the high watermark, if the leader has answered.
+    /// What has to be durable before a fetch from `end`. `high_watermark` is the leader's, if it has answered.
     /// `None` while the replica is too far behind to join. Under load it would never join if each fetch waited for a sync.
-    pub fn required_offset(&mut self, end: Offset, lag: Option<i64>, now: Instant) -> Option<Offset> {
-        match lag {
-            None => Some(end),
-            Some(1..) => None,
-            Some(_) => {
-                let recent = self.caught_up.filter(|(_, at)| now.since(*at) < WRITE_BACK_DELAY);
-                Some(self.caught_up.insert((recent.map_or(end, |(offset, _)| offset.min(end)), now)).0)
-            }
+    pub fn required_offset(&mut self, end: Offset, high_watermark: Option<Offset>, now: Instant) -> Option<Offset> {
+        let Some(high_watermark) = high_watermark else { return Some(end) };
+        if end < high_watermark {
+            return None;
         }
+        // Above a high watermark that does not keep up, records can be of any age.
+        let has_only_recent_records = |last: &CaughtUpFetch| {
+            now.since(last.at) < WRITE_BACK_DELAY && (last.offset == end || last.offset < high_watermark)
+        };
+        let required = self.last.filter(has_only_recent_records).map_or(end, |last| last.required.min(end));
+        self.last = Some(CaughtUpFetch { offset: end, required, at: now });
+        Some(required)
     }
 }
 
@@ -34,13 +44,23 @@ impl NewReplica {
 mod tests {
     use super::*;
 
+    /// Each fetch is the log end, the high watermark and the second.
+    fn required<const N: usize>(fetches: [(i64, Option<i64>, u64); N]) -> [Option<i64>; N] {
+        let mut replica = NewReplica::default();
+        fetches.map(|(end, high_watermark, second)| {
+            let now = Instant(0).plus(Duration::from_secs(second));
+            replica.required_offset(Offset(end), high_watermark.map(Offset), now).map(|offset| offset.0)
+        })
+    }
+
     #[test]
     fn a_fetch_waits_for_one_sync_at_the_high_watermark_and_again_after_a_long_lag() {
-        let mut replica = NewReplica::default();
-        let fetches =
-            [(5, None, 0), (10, Some(9), 1), (20, Some(0), 2), (25, Some(0), 3), (30, Some(9), 20), (90, Some(0), 33)];
-        let required = fetches
-            .map(|(end, lag, second)| replica.required_offset(Offset(end), lag, Instant(0).plus_ms(second * 1000)));
-        assert_eq!(required, [Some(5), None, Some(20), Some(20), None, Some(90)].map(|it| it.map(Offset)));
+        let fetches = [(5, None, 0), (10, Some(19), 1), (20, Some(20), 2), (25, Some(24), 3), (90, Some(90), 33)];
+        assert_eq!(required(fetches), [Some(5), None, Some(20), Some(20), Some(90)]);
+    }
+
+    #[test]
+    fn each_fetch_waits_for_a_sync_while_the_high_watermark_stands_still() {
+        assert_eq!(required([10, 20, 30].map(|end| (end, Some(10), 0))), [10, 20, 30].map(Some));
     }
 }

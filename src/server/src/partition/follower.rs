@@ -54,9 +54,9 @@ impl Partition {
 
     /// What has to be durable before this replica's next fetch, if a reassignment adds it and that fetch could let it join.
     pub fn offset_to_sync_before_joining(&self) -> Option<Offset> {
-        self.state.borrow().new_replica.as_ref()?;
-        let (end, lag) = (self.end_offset(), self.follower_lag());
-        self.state.borrow_mut().new_replica.as_mut()?.required_offset(end, lag, clock::mono())
+        let state = &mut *self.state.borrow_mut();
+        let (Some(replica), Role::Follower(leader)) = (&mut state.new_replica, &state.role) else { return None };
+        replica.required_offset(state.log.end_offset(), leader.map(|it| it.high_watermark), clock::mono())
     }
 
     /// Where the next fetched records belong, also while earlier ones are being written.
