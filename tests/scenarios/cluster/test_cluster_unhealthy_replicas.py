@@ -182,7 +182,14 @@ def test_the_last_replica_serves_reads_when_all_disks_fill_together(make_disk, m
     cluster.wait_for_state("shared", lambda state: len(state.offline) == 1, "one broker gives way")
     assert read(cluster, "shared") == [b"before"]
     for disk in disks.values():
+        with open(disk.path / "filler", "ab", buffering=0) as file, contextlib.suppress(OSError):
+            while True:
+                file.write(bytes(1024))
+    cluster.ask(19, 7, Topics=[{"Name": "new", "NumPartitions": 1, "ReplicationFactor": 2}], timeoutMs=30000)
+    wait_for(lambda: all("until the disk has free space" in cluster[node].read_log() for node in disks), "no log can be created")
+    for disk in disks.values():
         (disk.path / "filler").unlink()
+    write(cluster, "new", b"after")
     cluster.wait_for_state("shared", lambda state: (state.isr, state.offline) == ({1, 2}, set()), "both are back")
     assert not [line for node in cluster.nodes for line in node.read_log().splitlines() if " WARN " in line and "unclean" in line]
 

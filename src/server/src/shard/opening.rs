@@ -83,7 +83,7 @@ pub(super) async fn open_logs(shard: &Rc<Shard>, image: &MetadataImage, gained: 
         let opened = if is_new { wait.on_disk(&gained.1, &mut open).await } else { Some((&mut open).await) };
         match opened {
             Some(Ok(log)) => insert(shard, gained, &settings, log),
-            Some(Err(e)) => open_failed(shard, gained.0, &gained.1, &e),
+            Some(Err(e)) => open_failed(shard, gained.0, &gained.1, &e, is_new),
             None => {
                 let (shared, turn) = (shard.shared.clone(), busy_names.enqueue(&gained.1));
                 runtime::spawn(async move {
@@ -127,14 +127,17 @@ impl DiskWait<'_> {
 fn open_later(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition) {
     const CAUSE: &str = "its log directory makes no progress";
     let is_hung = shard.shared.log_dirs.of_partition(name).is_some_and(|dir| dir.health().is_hung());
-    let may_have_records = !is_started_member(shard) || shard.shared.replica_faults.get(&id).is_some();
-    if shard.is_member() && (is_hung || may_have_records) {
+    if shard.is_member() && (is_hung || may_have_records(shard, &id)) {
         repair::set_fault(shard, id, name, ReplicaFault::NoResources, CAUSE);
     } else {
         tracing::warn!(topic = %name.topic, partition = %name, error = CAUSE, "cannot open the log; retrying");
         shard.maintenance.full_disks.retry_later(shard, id);
     }
     shard.replicas.set_offline(id);
+}
+
+fn may_have_records(shard: &Shard, id: &TopicIdPartition) -> bool {
+    !is_started_member(shard) || shard.shared.replica_faults.get(id).is_some()
 }
 
 /// Opens what found no space before, now that there is some. True when nothing is left.
@@ -212,10 +215,12 @@ fn insert(shard: &Rc<Shard>, (id, name, registration): Gained, settings: &TopicC
     shard.log_dir_mover.note_opened(shard, &partition);
 }
 
-fn open_failed(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, error: &std::io::Error) {
+fn open_failed(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition, error: &std::io::Error, is_new: bool) {
     let dir = shard.shared.log_dirs.of_partition(name);
     let full_dir = dir.filter(|_| errno::is_disk_full(error));
-    if shard.is_member() {
+    // A new replica only offers to give way, like the others on a full disk, so that one stays if all disks are full.
+    let is_empty = is_new && !may_have_records(shard, &id);
+    if shard.is_member() && !(is_empty && full_dir.is_some()) {
         repair::note_unopened(shard, id, name, error);
     } else if full_dir.is_some() {
         tracing::warn!(topic = %name.topic, partition = %name, %error, "cannot open the log until the disk has free space");
