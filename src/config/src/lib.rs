@@ -15,6 +15,7 @@ mod consumer_groups;
 pub mod describe;
 mod documentation;
 pub mod dynamic;
+pub mod failover;
 pub mod group;
 mod group_numbers;
 pub mod listeners;

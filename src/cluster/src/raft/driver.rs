@@ -5,6 +5,7 @@ use super::quorum::convert;
 use super::replica::{LastBatch, is_recovered_since};
 use crate::peer::{Backoff, Cause, Connection, Node, PeerError, before};
 use corelog_base::Offset;
+use corelog_config::failover::METADATA_WAIT_MIN;
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_log::removal::deleted::remove_after;
 use corelog_metadata::MetadataImage;
@@ -165,10 +166,14 @@ impl<H: QuorumHost> Driver<H> {
         Ok(self.observer.fetched(&self.connection.send(&request, timeout).await?))
     }
 
+    fn disk_timeout(&self) -> Duration {
+        self.observer.config().member.quorum_request_timeout.max(METADATA_WAIT_MIN)
+    }
+
     /// While the disk holds up the observer, the host has no leader. So it sends no heartbeats, and its leaderships move.
     async fn perform_watched(&mut self, action: Action, log: ObservedLog) -> Result<ObservedLog, ObserverError> {
         let (host, dir) = (self.host.clone(), log.dir().to_owned());
-        let wait = self.observer.config().member.quorum_request_timeout / DISK_WAITS;
+        let wait = self.disk_timeout() / DISK_WAITS;
         // A broker that is catching up leads nothing, and has to register meanwhile.
         let is_watched = self.caught_up;
         let outcome = {
@@ -338,7 +343,7 @@ impl<H: QuorumHost> Driver<H> {
     /// Writes what was applied. Without `must_finish` a slow step goes on in the background: the broker's other disks may be healthy.
     async fn write(&mut self, log: &mut ObservedLog, must_finish: bool) -> Result<(), StoreError> {
         // Not shorter, because snapshots and the marker wait until all is written.
-        let deadline = clock::mono().plus(self.observer.config().member.quorum_request_timeout / 2);
+        let deadline = clock::mono().plus(self.disk_timeout() / 2);
         loop {
             let is_late = self.writing.is_some();
             if !is_late {

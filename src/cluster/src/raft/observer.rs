@@ -120,6 +120,10 @@ impl Observer {
     pub fn try_next(&mut self, voters: impl IntoIterator<Item = Node>) {
         let mut known: Vec<Node> = self.configured().chain(voters).collect();
         if !known.is_empty() {
+            // Asking a silent controller twice in a row would cost another request timeout.
+            let is_other = |node: &Node| (&node.host, node.port) != (&self.target.host, self.target.port);
+            let round = known.iter().cycle().skip(self.attempts % known.len());
+            self.attempts = self.attempts.wrapping_add(round.take(known.len()).position(is_other).unwrap_or(0));
             self.target = known.swap_remove(self.attempts % known.len());
         }
         self.attempts = self.attempts.wrapping_add(1);
@@ -142,7 +146,8 @@ impl Observer {
             replica: self.key(),
             log_end: LogPosition { epoch: end.epoch, offset: end.offset },
             high_watermark: Some(self.high_watermark),
-            max_wait: wait.min(member.quorum_request_timeout / 2),
+            // The rest of the timeout is for retransmissions and a busy leader.
+            max_wait: wait.min(member.quorum_request_timeout / 4),
         };
         fetch_request_for(&fetch, version, cluster_id, member.quorum_fetch_bytes_max)
     }

@@ -3,6 +3,7 @@
 use crate::controller::check_broker_epoch;
 use crate::controller::draft::Draft;
 use corelog_base::{BrokerId, ErrorCode, Instant, Offset};
+use corelog_config::failover::SESSION_WAIT_MIN;
 use corelog_metadata::{BrokerRegistration, MetadataImage};
 use corelog_protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use std::collections::BTreeMap;
@@ -95,6 +96,12 @@ impl Sessions {
         self.by_broker.retain(|id, _| draft.image().broker(*id).is_some());
         self.expired_at.retain(|id, _| self.by_broker.contains_key(id));
         self.left_at.retain(|id, _| self.by_broker.contains_key(id));
+        // A broker withdraws from crash detection while it restarts in place, which can outlast a short session.
+        for broker in draft.image().live_brokers().filter(|it| it.hands_over() && !it.detects_crashes()) {
+            if let Some(session) = self.by_broker.get_mut(&broker.id) {
+                session.expires = session.expires.max(session.last_contact.plus(SESSION_WAIT_MIN));
+            }
+        }
         let expired = draft.image().live_brokers().filter(|broker| !self.is_alive(broker, now));
         let mut expired: Vec<_> = expired.cloned().collect();
         expired.sort_by_key(|broker| self.of(broker).map(|session| session.expires));

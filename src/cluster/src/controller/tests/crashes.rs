@@ -3,7 +3,7 @@
 use super::quorum::{Cluster, registration};
 use super::*;
 use crate::controller::crashes::watched_by;
-use corelog_metadata::features::{CRASH_DETECTION, METADATA_VERSION_DEFAULT};
+use corelog_metadata::features::{CRASH_DETECTION, LEADER_HANDOVER, METADATA_VERSION_DEFAULT};
 use corelog_protocol::messages::broker_registration_request::Feature;
 use corelog_protocol::messages::extended::broker_heartbeat_request::RefusingBroker;
 
@@ -83,4 +83,18 @@ fn a_broker_that_returns_from_a_wrong_verdict_gets_no_second_one() {
 fn each_broker_watches_the_next_three() {
     let watched = watched_by(cluster(6).node.image(), BrokerId(5));
     assert_eq!(Vec::from_iter(watched.iter().map(|(id, _)| id.0)), [6, 1, 2]);
+}
+
+#[test]
+fn a_restart_in_place_outlasts_a_short_session() {
+    let mut cluster = cluster(3);
+    let mut config = ControllerConfig::of(&cluster.node.config, "cluster");
+    config.session_timeout = std::time::Duration::from_secs(3);
+    cluster.controller = cluster.decide(|_, image, now| ActiveController::activate(config, image, Vec::new(), now));
+    let mut restarting = registration(SUSPECT, 1);
+    restarting.features.push(Feature { name: LEADER_HANDOVER.into(), ..Feature::default() });
+    cluster.register(&restarting).unwrap();
+    assert!(!is_fenced_after(&mut cluster, &[1000; 8]));
+    assert_eq!(cluster.node.image().live_brokers().count(), 1);
+    assert!(is_fenced_after(&mut cluster, &[1000]));
 }

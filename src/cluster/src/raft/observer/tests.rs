@@ -55,6 +55,14 @@ fn the_search_goes_round_the_configured_controllers_and_the_logs_voters() {
 }
 
 #[test]
+fn the_search_skips_the_controller_that_has_just_failed() {
+    let mut observer = observer();
+    observer.target = observer.configured().last().unwrap();
+    observer.try_next([observer.target.clone()]);
+    assert_eq!(&*observer.target().host, "a");
+}
+
+#[test]
 fn a_snapshot_is_joined_from_pieces_that_fit_and_is_bounded() {
     let piece = |position, size, bytes: &'static [u8]| {
         let unaligned_records = Bytes::from_static(bytes).into();

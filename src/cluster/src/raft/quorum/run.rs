@@ -190,7 +190,7 @@ impl Quorum {
         let otherwise = if state.replica.is_superseded() { SUPERSEDED } else { "no leader is elected yet" };
         let why_none = || state.last_error.clone().unwrap_or_else(|| otherwise.into());
         let leader = state.replica.live_leader().as_ref().map(convert::node).ok_or_else(why_none);
-        let is_held_up = state.replica.is_disk_stalled();
+        let is_held_up = state.replica.is_held_up();
         let voters = (is_held_up && !state.replica.is_disk_full()).then(|| state.replica.other_voters());
         drop(guard);
         if std::mem::replace(&mut reported.is_held_up, is_held_up) != is_held_up {

@@ -106,7 +106,7 @@ impl Replica {
             // The leader may be waiting for this voter's first acknowledgement.
             self.config.retry_backoff.min(FETCH_WAIT_MAX)
         } else {
-            FETCH_WAIT_MAX.min(self.config.fetch_timeout / 4).min(self.config.request_timeout / 2)
+            FETCH_WAIT_MAX.min(self.config.fetch_timeout / 4).min(self.config.request_timeout / 4)
         }
     }
 

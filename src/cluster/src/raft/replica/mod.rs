@@ -135,6 +135,8 @@ pub struct Replica {
     flushed: Offset,
     /// When a flush last completed, or none was needed.
     flushed_at: Instant,
+    /// The last step that began with the log and the election durable.
+    disk_idle_at: Instant,
     /// Never goes back, and never passes the log's end.
     high_watermark: Option<Offset>,
     /// [`DiskState::committed`]. It only forbids truncations; the high watermark comes from a leader.
@@ -172,6 +174,7 @@ impl Replica {
             comparing: None,
             flushed: log.end().offset,
             flushed_at: now,
+            disk_idle_at: now,
             high_watermark: log.snapshot.map(|snapshot| snapshot.offset),
             log,
             committed_at_start: committed,
@@ -202,6 +205,9 @@ impl Replica {
         self.timer = Timer { now, next: None };
         if self.is_log_durable() {
             self.flushed_at = now;
+        }
+        if !self.awaits_disk() {
+            self.disk_idle_at = now;
         }
         if self.has_live_leader() {
             self.leader_seen_at = now;
@@ -234,6 +240,9 @@ impl Replica {
         self.poll_fetch();
         self.poll_own_membership();
         self.timer.is_due(self.role_deadline);
+        if let Some(at) = self.held_up_at() {
+            self.timer.is_due(at);
+        }
         corelog_base::invariants::check(|| self.invariants(before));
         self.outbox.take(self.election)
     }
@@ -416,6 +425,21 @@ impl Replica {
     /// Whether records have waited for the disk for so long that a leader gives way.
     pub fn is_disk_stalled(&self) -> bool {
         self.stalls_at().is_some_and(|at| at <= self.timer.now)
+    }
+
+    /// Whether the disk keeps this replica from following a leader. Its broker then has to find that one by itself,
+    /// because storing an election on a slow disk can outlast a session.
+    pub fn is_held_up(&self) -> bool {
+        self.is_disk_stalled() || self.held_up_at().is_some_and(|at| at <= self.timer.now)
+    }
+
+    fn held_up_at(&self) -> Option<Instant> {
+        let is_waiting = self.awaits_disk() && !self.disk_full && !self.has_live_leader();
+        is_waiting.then(|| self.disk_idle_at.plus(self.config.fetch_timeout / 4))
+    }
+
+    fn awaits_disk(&self) -> bool {
+        !self.is_log_durable() || !self.outbox.has_stored(self.election)
     }
 
     fn stalls_at(&self) -> Option<Instant> {

@@ -96,6 +96,10 @@ impl Outbox {
         self.stored = self.storing.take().unwrap_or(self.stored);
     }
 
+    pub fn has_stored(&self, election: Election) -> bool {
+        self.stored == election
+    }
+
     /// The actions that may be performed now.
     pub fn take(&mut self, election: Election) -> Vec<Action> {
         if self.stored != election && self.storing.is_none() {

@@ -302,3 +302,14 @@ fn a_second_leader_of_an_epoch_is_refused() {
     }
     assert_eq!(node.replica.election().leader, Some(BrokerId(1)));
 }
+
+#[test]
+fn a_voter_is_held_up_while_it_is_slow_to_store_an_election() {
+    let (mut replica, later) = (Node::new(3, at(1, 5), false).replica, Instant(0).plus(SECOND / 2));
+    replica.step(Instant(0), Event::Request(0, Request::Vote(vote(2, at(1, 5)))));
+    assert!(!replica.is_held_up());
+    replica.step(later, Event::Tick);
+    assert!(replica.is_held_up() && !replica.is_disk_stalled());
+    replica.step(later, Event::ElectionStored);
+    assert!(!replica.is_held_up());
+}

@@ -5,6 +5,7 @@ use super::Member;
 use crate::shard::{Shard, ShardIndex, repair};
 use corelog_base::local::{Event, join_all};
 use corelog_base::{LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition};
+use corelog_config::failover::METADATA_WAIT_MIN;
 use corelog_protocol::messages::extended::broker_heartbeat_request::ReplicaLogEnd;
 use corelog_protocol::messages::extended::broker_heartbeat_response::WantedLogEnd;
 use corelog_ring::runtime;
@@ -73,7 +74,7 @@ async fn answer_questions(member: &Member) {
             let is_known = |it| image.partition(&id_of(it)).is_some_and(|p| p.partition_epoch.0 >= it.partition_epoch);
             (member.facts().applied_offset >= image.offset() && questions.iter().all(is_known)).then_some(())
         });
-        or(caught_up, runtime::sleep(member.config.heartbeat_interval)).await;
+        or(caught_up, runtime::sleep(member.config.heartbeat_interval.max(METADATA_WAIT_MIN))).await;
         let answers = ask_cores(shard, questions).await;
         if !answers.is_empty() {
             log_ends.answers.replace(answers);

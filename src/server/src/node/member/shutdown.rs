@@ -5,6 +5,7 @@ use crate::node::stop;
 use crate::shard::cluster::membership::BrokerState;
 use crate::shard::replication::has_unrecorded_isr_changes;
 use crate::shard::{Ending, call_all};
+use corelog_config::failover::SESSION_WAIT_MIN;
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::time::Duration;
@@ -74,7 +75,7 @@ impl Member {
         answers.into_iter().any(|pending| pending.unwrap_or(true))
     }
 
-    /// Asks the controller to move all leaderships away. Gives up after `limit`, or when the session has expired anyway.
+    /// Asks the controller to move all leaderships away. Gives up after `limit`, or when no controller answers.
     async fn hand_over(&self, limit: Duration) {
         let may_exit = || self.lifecycle.borrow().next_request().is_none();
         self.lifecycle.borrow_mut().shut_down();
@@ -87,7 +88,7 @@ impl Member {
         let began = clock::mono();
         while !may_exit() {
             let last_contact = self.lifecycle.borrow().last_contact().unwrap_or(began);
-            let deadline = began.plus(limit).min(last_contact.plus(self.config.session_timeout));
+            let deadline = began.plus(limit).min(last_contact.plus(self.config.session_timeout.max(SESSION_WAIT_MIN)));
             if clock::mono() >= deadline {
                 let controllers = &self.config.controllers_property;
                 return tracing::warn!(
