@@ -9,13 +9,18 @@ pub use trial::try_start;
 
 use corelog_base::Uuid;
 use corelog_cli::backup::STAGE;
-use corelog_cli::control::{READY, REMOTE_STORAGE, RESTART, RESTARTING, STALLS, STATUS, STEP_TIMEOUT};
+use corelog_cli::control::{
+    ADVICE, ADVICE_TIMEOUT, READY, REMOTE_STORAGE, RESTART, RESTARTING, STALLS, STATUS, STEP_TIMEOUT,
+};
 use corelog_ring::process::{self, control, exec};
 use corelog_server::node::{Failure, Handle, Session};
 use std::ops::ControlFlow;
 
 /// Process id, incarnation id and broker epoch, separated by spaces.
 const SESSION_VARIABLE: &str = "CORELOG_SESSION";
+
+/// More might not fit into an answer.
+const DISK_WARNINGS_MAX: usize = 6;
 
 /// Answers the command from now on. `ports` are those of the listeners; `session` is what this process inherited.
 pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>) {
@@ -29,6 +34,7 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
                 stalls.to_string()
             }
             _ if !node.is_ready() => "the broker is still starting".into(),
+            ADVICE => advice(&node),
             STATUS => status(&node, session),
             REMOTE_STORAGE => remote_storage(&node),
             _ if request.starts_with(STAGE) => super::backup::stage(&node, &request[STAGE.len()..]),
@@ -49,6 +55,16 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
     if let Err(error) = control::serve(&handle.shared().config.metadata_log_dir, answer, restart) {
         tracing::warn!(%error, "cannot open the control socket; `corelog restart` will not reach this broker");
     }
+}
+
+fn advice(node: &Handle) -> String {
+    let Some((disks, tolerates_short_timeouts)) = node.advice(ADVICE_TIMEOUT) else {
+        return "the node's first core does not respond".into();
+    };
+    let disks = Vec::from_iter(disks.iter().take(DISK_WARNINGS_MAX).map(|it| {
+        serde_json::json!({ "dir": it.dir.to_string_lossy(), "state": it.shortage.describe(), "advice": it.advice })
+    }));
+    serde_json::json!({ "disks": disks, "tolerates_short_timeouts": tolerates_short_timeouts }).to_string()
 }
 
 fn status(node: &Handle, session: Option<Session>) -> String {

@@ -2,7 +2,6 @@
 
 import shutil
 import sys
-import time
 
 import pytest
 import yaml
@@ -93,15 +92,15 @@ def test_a_full_disk(make_disk, node):
     node.format_by("corelog")
     producer = KafkaProducer(bootstrap_servers=node.start("corelog").address, retries=0, enable_idempotence=False)
 
-    def takes_a_record_of_yesterday():
-        sent = producer.send("orders", bytes(500_000), timestamp_ms=int(time.time() - 86_400) * 1000)
+    def takes_a_record():
+        sent = producer.send("orders", bytes(500_000))
         producer.flush()
         return sent.succeeded()
 
-    assert takes_a_record_of_yesterday() and not all(takes_a_record_of_yesterday() for _ in range(200))
+    assert takes_a_record() and not all(takes_a_record() for _ in range(200))
     changes = {"sudo ": "", "/var/lib/corelog": data, "localhost:9092": node.address}
     assert "orders-0" in manual.follow("docs/operate/LOG_DIRS.md", "full-disk", node.directory, changes)
-    eventually(takes_a_record_of_yesterday, "writes resume")
+    eventually(takes_a_record, "writes resume")
     producer.close()
 
 

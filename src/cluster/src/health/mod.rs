@@ -3,6 +3,7 @@
 //! `/health`, the metrics, the console and `corelog doctor` all get them from [`warnings`], so they share thresholds and
 //! advice. docs/operate/MONITORING.md lists them.
 
+pub mod disk_space;
 mod layout;
 mod quorum;
 #[cfg(test)]
@@ -17,6 +18,9 @@ pub use quorum::{
 use crate::peer::Node;
 use corelog_base::{BrokerId, Instant};
 use corelog_config::Config;
+use corelog_config::failover::SESSION_WAIT_MIN;
+use corelog_metadata::MetadataImage;
+use corelog_metadata::features::LEADER_HANDOVER;
 use std::time::Duration;
 
 /// With this many voters or replicas, one can fail and a majority is left.
@@ -119,7 +123,7 @@ pub fn bootstrap_server(address: Option<(&str, u16)>) -> String {
 
 /// A voter may be silent for this long without a warning, so that a restart raises none.
 pub fn restart_grace(config: &Config) -> Duration {
-    Duration::from_millis(config.settings.number("broker.session.timeout.ms")) * 2
+    Duration::from_millis(config.settings.number("broker.session.timeout.ms")).max(SESSION_WAIT_MIN) * 2
 }
 
 /// After the brokers have last changed, leaders may be other than the preferred ones for this long without a warning.
@@ -128,6 +132,13 @@ pub fn election_grace(config: &Config) -> Duration {
     let is_automatic = settings.flag("auto.leader.rebalance.enable");
     let seconds = if is_automatic { settings.number("leader.imbalance.check.interval.seconds") } else { 0 };
     restart_grace(config).saturating_add(Duration::from_secs(seconds))
+}
+
+/// Whether every registered node is of a release whose heartbeats load cannot delay. Handovers came with that release.
+pub fn tolerates_short_timeouts(image: &MetadataImage) -> bool {
+    image.controllers().next().is_some()
+        && image.controllers().all(|it| it.features.iter().any(|feature| &*feature.name == LEADER_HANDOVER))
+        && image.brokers().all(|it| it.hands_over())
 }
 
 /// Measures how long a value has stayed the same.

@@ -4,6 +4,7 @@
 mod cluster;
 mod controller_probes;
 mod coordinators;
+mod disk_space;
 mod groups;
 mod member;
 mod survey;
@@ -22,6 +23,7 @@ pub use crate::shard::{
 };
 pub use cluster::{ClusterHealth, ClusterWatch};
 pub use coordinators::{CoordinatorFacts, Phases};
+pub use disk_space::DiskWarning;
 pub use groups::GROUPS_MAX;
 pub use member::{Member, Standing};
 pub use survey::{ApiFacts, CleanerFacts, ClientFacts, CoreFacts, ShareTraffic};

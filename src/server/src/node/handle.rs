@@ -1,10 +1,12 @@
 //! What other threads can ask of a running node.
 
 use super::{ShardProbe, initial_topics, notify};
+use crate::monitor::{DiskWarning, Monitor};
 use crate::shard::maintenance::{BackupError, stage_backup};
 use crate::shard::repair::{OrderError, ReplicaOrder, perform_order};
 use crate::shard::{Ending, Job, Shard, SharedServices};
 use corelog_base::{TimestampMs, TopicPartition, Uuid};
+use corelog_cluster::health::tolerates_short_timeouts;
 use corelog_protocol::messages::create_topics_request::CreatableTopic;
 use corelog_ring::mailbox::Sender;
 use corelog_ring::runtime;
@@ -52,14 +54,25 @@ impl Handle {
         self.call(async move |shard| perform_order(&shard, name, order).await).unwrap_or(Err(OrderError::NotOpen))
     }
 
+    /// The disks that are short of space, and whether all nodes tolerate short timeouts. Blocks for at most `timeout`.
+    pub fn advice(&self, timeout: Duration) -> Option<(Vec<DiskWarning>, bool)> {
+        let answer =
+            self.spawn(async |shard| (Monitor(&shard).disk_warnings().await, tolerates_short_timeouts(&shard.image())));
+        answer.recv_timeout(timeout).ok()
+    }
+
     /// Blocks until `work` has run on the first core. `None` if the node stops first.
     fn call<R: Send + 'static>(&self, work: impl AsyncFnOnce(Rc<Shard>) -> R + Send + 'static) -> Option<R> {
+        self.spawn(work).recv().ok()
+    }
+
+    fn spawn<R: Send + 'static>(&self, work: impl AsyncFnOnce(Rc<Shard>) -> R + Send + 'static) -> mpsc::Receiver<R> {
         let (sender, receiver) = mpsc::channel();
         let _ = self.first_core.send(Box::new(move |shard| {
             let shard = shard.clone();
             runtime::spawn(async move { _ = sender.send(work(shard).await) }).detach();
         }));
-        receiver.recv().ok()
+        receiver
     }
 
     /// Why the node should not restart in place now. Blocks for at most `timeout`.

@@ -106,6 +106,7 @@ impl Server {
             busy_names: Default::default(),
             has_controller_refused: Default::default(),
             refuses_connections: false.into(),
+            fill_rates: Default::default(),
             session_renewed: Default::default(),
             last_isolated: Default::default(),
             request_budget: RequestBudget::new(request_memory),

@@ -28,6 +28,10 @@ impl DiskProbes {
         self.0.resize_with(shared.all_dirs().count(), || None);
         for (dir, running) in shared.all_dirs().zip(&mut self.0) {
             let Some((mut probe, checks)) = running.take() else {
+                if probes_all && !dir.health().has_failed() {
+                    let (rates, path) = (shared.fill_rates.clone(), dir.path().to_owned());
+                    drop(Disk::of(&path).awaited(true).run(move || rates.sample(&path)));
+                }
                 *running = (!dir.health().has_failed() && (probes_all || Disk::is_busy(dir.path())))
                     .then(|| (start_probe(dir), 1));
                 continue;

@@ -2,6 +2,7 @@
 
 use super::Job;
 use super::fetch_session::SessionLocations;
+use super::maintenance::fill_rates::FillRates;
 use super::maintenance::stray_logs::StrayLogs;
 use super::maintenance::tombstones::HeldTombstones;
 use super::remote::RemoteLogs;
@@ -71,6 +72,8 @@ pub struct SharedServices {
     pub replica_faults: ReplicaFaults,
     /// What was set aside in the log directories.
     pub stray_logs: StrayLogs,
+    /// How fast the log directories fill.
+    pub fill_rates: Arc<FillRates>,
     /// Logs that serve, but need an operator.
     pub log_warnings: LogWarnings,
     /// What compaction keeps for replicas that are out of sync.

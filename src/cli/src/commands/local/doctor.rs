@@ -50,6 +50,7 @@ fn run(arguments: DoctorArguments, streams: &mut Streams<'_>) -> Result<(), Tool
         doctor::examine_metadata_disk(&mut report, &config);
         doctor::examine_remote_storage(&mut report, &config);
         doctor::examine_stalls(&mut report, &config);
+        doctor::add_advice(&mut report, &config);
         examine_node(&mut report, &config);
         examine_member(&mut report, &config);
         report

@@ -108,7 +108,12 @@ pub(in crate::shard) fn set_checkpoint(shared: &SharedServices, partition: &Part
 pub(in crate::shard) async fn write_checkpoints(shard: &Shard, numbers: impl IntoIterator<Item = usize>) -> bool {
     let start = |number: usize| {
         let (dirs, path) = (shard.shared.log_dirs.clone(), shard.shared.log_dirs.dirs()[number].path());
-        (path, Disk::of(path).run(move || dirs.dirs()[number].write_checkpoints()))
+        let rates = shard.shared.fill_rates.clone();
+        let write = move || {
+            rates.sample(dirs.dirs()[number].path());
+            dirs.dirs()[number].write_checkpoints()
+        };
+        (path, Disk::of(path).run(write))
     };
     let mut failures = Vec::new();
     for (path, write) in Vec::from_iter(BTreeSet::from_iter(numbers).into_iter().map(start)) {

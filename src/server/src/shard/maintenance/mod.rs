@@ -4,6 +4,7 @@ mod backup;
 pub(super) mod cleaner;
 mod copied_segments;
 pub(super) mod disk_full;
+pub mod fill_rates;
 pub(super) mod flush;
 pub(super) mod housekeeping;
 pub(super) mod index_repair;

@@ -3,7 +3,7 @@
 import { get, post } from './api.js';
 import { badge, button, dialog, h, link, notice, patch, refresh, tabs, tiles } from './dom.js';
 import { ago, big, bytes, count, percent } from './format.js';
-import { usage, usedPercent } from './overview.js';
+import { usage, usedPercent, warning } from './overview.js';
 import { Table } from './table.js';
 
 const CLUSTER_TABS = { disks: 'Disks', quorum: 'Quorum', reassignments: 'Reassignments', balancer: 'Balancer' };
@@ -23,8 +23,13 @@ export function disks() {
     ['free', 'Free', 'number', bytes],
     ['total', 'Total', 'number.wide', bytes],
   ] });
-  const show = (data) => table.show(data.disks.map((dir) => ({ ...dir, used: usedPercent(dir) })));
-  return { ...clusterPage('disks'), body: table.node, load: () => get('disks'), show };
+  const top = h('div');
+  function show(data) {
+    patch(top, data.disks.filter((dir) => dir.shortage).map(({ broker, path, shortage, advice }) =>
+      warning({ message: `The log directory ${path} of broker ${broker} ${shortage}.`, advice })));
+    table.show(data.disks.map((dir) => ({ ...dir, used: usedPercent(dir) })));
+  }
+  return { ...clusterPage('disks'), body: [top, table.node], load: () => get('disks'), show };
 }
 
 export function quorum() {

@@ -11,7 +11,6 @@ const SPANS = { 5: '5 minutes', 15: '15 minutes', 60: 'hour' };
 function problems({ health }) {
   return [
     ...health.failed_log_dirs.map((path) => `The log directory ${path} has failed. Its replicas are offline.`),
-    ...health.full_log_dirs.map((path) => `The log directory ${path} is full. Writes to it are rejected.`),
     ...health.silent_cores.map((core) => `Core ${core} does not respond.`),
     health.remote_storage?.error && `Tiered storage fails: ${health.remote_storage.error}`,
     ...health.failed_services.filter(({ service }) => service !== 'tiered_storage').map(({ service, reason }) => `The service ${service} has failed: ${reason}`),
@@ -22,8 +21,17 @@ function problems({ health }) {
 /** Commands stand between backticks. */
 const withCommands = (text) => text.split('`').map((part, index) => (index % 2 ? h('code', part) : part));
 
-const warning = ({ problem, message, advice }) =>
+export const warning = ({ problem, message, advice }) =>
   notice([message, h('span.advice', withCommands(advice))], problem === 'other_cluster' ? 'bad' : 'warn');
+
+function shortages({ health, log_dirs: dirs }, user) {
+  const show = (text, tone) => notice([text, !user.controller && link('See what frees space.', 'disks')], tone);
+  const filling = dirs.filter(({ path, shortage }) => shortage && !health.full_log_dirs.includes(path));
+  return [
+    ...health.full_log_dirs.map((path) => show(`The log directory ${path} is full. Writes to it are rejected. `, 'bad')),
+    ...filling.map(({ path, shortage }) => show(`The log directory ${path} ${shortage}. `, 'warn')),
+  ];
+}
 
 function summary(data, user) {
   const { node, brokers, offline, under_replicated: underReplicated } = data;
@@ -39,6 +47,7 @@ function summary(data, user) {
   return [
     h('div.bar', h('h1', 'Overview'), state, h('span.muted', `Cluster ${data.cluster_id}`, about)),
     node && problems(node).map((text) => notice(text, 'bad')),
+    node && shortages(node, user),
     node?.health.warnings.map(warning),
     tiles(
       ['Active brokers', `${active} of ${brokers.length}`, active < brokers.length && 'warn'],

@@ -3,21 +3,41 @@
 use super::{Caller, Error, Result};
 use corelog_base::local::join_all;
 use corelog_base::{BrokerId, ErrorCode};
+use corelog_cluster::health::disk_space::{Remedies, Shortage, TopicUsage};
 use corelog_protocol::ApiKey;
 use corelog_protocol::messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use corelog_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use corelog_ring::fs;
 use corelog_security::acl::Operation;
+use corelog_server::local::Permissions;
 use serde_json::{Value, json};
+use std::path::Path;
 
 pub(super) async fn list(caller: &Caller<'_>) -> Result<Value> {
     caller.require_cluster(ApiKey::DescribeLogDirs, Operation::Describe)?;
     let brokers = Vec::from_iter(caller.image.brokers().map(|broker| broker.id));
     let responses = join_all(brokers.iter().map(|id| Box::pin(log_dirs(caller, *id, None))).collect()).await;
+    let (node_id, own_shortages) = (caller.node_id(), caller.node.monitor().disk_shortages().await);
+    let (permissions, config) = (caller.permissions.clone(), caller.node.shared().config.clone());
     let render = move || {
+        let with_advice = |broker, dir: &DescribeLogDirsResult| {
+            let mut disk = describe(broker, dir);
+            // Other brokers tell only their free space.
+            let own = own_shortages
+                .iter()
+                .find(|(_, path)| broker == node_id && fs::absolute(path) == Path::new(&*dir.log_dir));
+            let by_space = || Shortage::of_space(disk["free"].as_u64()?, disk["total"].as_u64()?);
+            if let Some(shortage) = own.map(|(shortage, _)| *shortage).or_else(by_space) {
+                let remedies = Remedies { image: permissions.image(), config: &config, broker };
+                disk["shortage"] = shortage.describe().into();
+                disk["advice"] = advice(&remedies, &permissions, dir).into();
+            }
+            disk
+        };
         let (mut disks, mut warnings) = (Vec::new(), Vec::new());
         for (broker, dirs) in brokers.into_iter().zip(responses) {
             match dirs {
-                Ok(dirs) => disks.extend(dirs.iter().map(|dir| describe(broker, dir))),
+                Ok(dirs) => disks.extend(dirs.iter().map(|dir| with_advice(broker, dir))),
                 Err(error) => warnings.push(error.message),
             }
         }
@@ -38,6 +58,16 @@ pub(super) async fn log_dirs(
     let response = caller.read(broker, &DescribeLogDirsRequest { topics }).await?;
     Error::check(&format!("get the log directories{}", caller.via(broker)), response.error_code, None)?;
     Ok(response.results)
+}
+
+fn advice(remedies: &Remedies<'_>, permissions: &Permissions, dir: &DescribeLogDirsResult) -> String {
+    let visible = Vec::from_iter(dir.topics.iter().filter(|topic| permissions.describe_topic(&topic.name)));
+    let caveat = if visible.len() < dir.topics.len() { "Topics that you may not describe are left out. " } else { "" };
+    let topics = visible.iter().map(|topic| {
+        let sizes = topic.partitions.iter().map(|log| u64::try_from(log.partition_size).unwrap_or(0));
+        (&*topic.name, sizes.fold(TopicUsage::default(), TopicUsage::plus))
+    });
+    format!("{caveat}{}", remedies.advice(topics))
 }
 
 fn describe(broker: BrokerId, dir: &DescribeLogDirsResult) -> Value {

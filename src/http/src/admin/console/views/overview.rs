@@ -18,6 +18,7 @@ pub(super) async fn describe(caller: &Caller<'_>) -> Value {
         true => Some((health::report(admin).await.1, caller.console.history.borrow().clone())),
         false => None,
     };
+    let shortages = if node.is_some() { caller.node.monitor().disk_shortages().await } else { Vec::new() };
     let now = caller.node.now();
     let uptime_ms = now.ms_since(admin.started);
     let render = move || {
@@ -26,7 +27,8 @@ pub(super) async fn describe(caller: &Caller<'_>) -> Value {
         if let Some((health, history)) = node {
             let dirs = shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed()).map(|dir| {
                 let (free, total) = fs::free_and_total_bytes(dir.path()).ok().unzip();
-                json!({ "path": dir.path().display().to_string(), "free": free, "total": total })
+                let shortage = shortages.iter().find(|(_, path)| path == dir.path()).map(|(it, _)| it.describe());
+                json!({ "path": dir.path().display().to_string(), "free": free, "total": total, "shortage": shortage })
             });
             view["node"] = json!({
                 "version": env!("CARGO_PKG_VERSION"),

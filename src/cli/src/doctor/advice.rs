@@ -1,0 +1,38 @@
+//! What only the running node knows: what fills its disks and how fast, and the releases of the other nodes.
+
+use super::Report;
+use corelog_config::Config;
+use corelog_config::failover::SHORT_TIMEOUTS;
+use corelog_ring::process::control;
+use serde_json::Value;
+use std::time::Duration;
+
+/// Asks on the control socket, where no ACL hides a topic. The answer is a JSON object.
+pub const ADVICE: &str = "advice";
+/// How long the node works on the answer.
+pub const ADVICE_TIMEOUT: Duration = Duration::from_secs(5);
+const SESSION: &str = "broker.session.timeout.ms";
+
+/// Adds nothing if the node cannot be reached, which the check of its stalls explains.
+pub fn add_advice(report: &mut Report, config: &Config) {
+    let Ok((answer, _)) = control::request(&config.metadata_log_dir, ADVICE, ADVICE_TIMEOUT * 2) else { return };
+    let Ok(advice) = answer.parse::<Value>() else {
+        return report.note("disk space", "forecast", &format!("not checked: {answer}"), "");
+    };
+    for disk in advice["disks"].as_array().into_iter().flatten() {
+        let text = |key: &str| disk[key].as_str().unwrap_or_default();
+        report.compare("disk space", text("dir"), text("state"), "", false, text("advice"));
+    }
+    // A note, so that an upgrade changes no exit code. A session that the operator has chosen gets none.
+    let is_in_cluster = config.role.is_member() || config.role.has_controller();
+    if is_in_cluster && advice["tolerates_short_timeouts"] == true && !config.settings.is_given(SESSION) {
+        let keys = SHORT_TIMEOUTS.map(|(key, ms)| format!("{key}={ms}")).join(", ");
+        let wanted = format!("{keys} on all nodes; the last key in a second rolling restart");
+        report.note(
+            "failover",
+            SESSION,
+            "a silent broker is replaced after 9 s, and all nodes can do with 3 s",
+            &wanted,
+        );
+    }
+}
