@@ -14,6 +14,7 @@ Brokers have the ids 1, 2, ... and controllers 100, 101, .... A cluster and each
 
 import base64
 import os
+import re
 import shutil
 import signal
 import socket
@@ -52,6 +53,12 @@ DEFAULTS = {
     "share.coordinator.state.topic.num.partitions": 3,
     "log.cleaner.dedupe.buffer.size": 4 << 20,
 }
+
+
+def setup_timeouts(program, directory):
+    """The timeouts that `cluster-setup` writes."""
+    run([program, "cluster-setup", "create", "localhost", "--dir", directory])
+    return dict(re.findall(r"^((?:broker|controller\.quorum)\.\S+\.ms)=(\d+)$", (directory / "node-1/server.properties").read_text(), re.MULTILINE))
 
 
 class ClusterNode(Broker):

@@ -51,6 +51,8 @@ pub struct Cluster {
     pub is_in_place: bool,
     /// The controller balances by itself. Clusters of earlier releases do not, and neither do their new nodes.
     pub balances: bool,
+    /// False for clusters of earlier releases: a new node needs the timeouts that the others have.
+    pub has_short_timeouts: bool,
     /// The highest id of a removed node. No id is given out twice.
     removed_id_max: i32,
     config_dir: String,
@@ -86,6 +88,7 @@ impl Cluster {
             metrics_token: given.remote_metrics.then_some(metrics_token),
             is_in_place,
             balances: true,
+            has_short_timeouts: true,
             removed_id_max: 0,
             config_dir: config_dir.strip_suffix('/').unwrap_or(&config_dir).to_owned(),
             log_dirs: given.log_dirs.clone().unwrap_or(log_dirs),
@@ -198,6 +201,7 @@ impl Cluster {
         text.set("replicas", self.replicas);
         text.set("metrics.token", self.metrics_token.as_deref().unwrap_or_default());
         text.set("in.place", self.is_in_place);
+        text.set("short.timeouts", self.has_short_timeouts);
         text.set("balances", self.balances);
         text.set("removed.id.max", self.removed_id_max);
         text.set("config.dir", &self.config_dir);
@@ -244,6 +248,7 @@ impl Cluster {
             metrics_token: Some(get("metrics.token")?.to_owned()).filter(|token| !token.is_empty()),
             is_in_place: flag("in.place")?,
             balances: saved.contains_key("balances") && flag("balances")?,
+            has_short_timeouts: saved.contains_key("short.timeouts") && flag("short.timeouts")?,
             removed_id_max: get("removed.id.max").unwrap_or("0").parse().map_err(|_| invalid("removed.id.max"))?,
             config_dir: saved.get("config.dir").ok_or_else(|| invalid("config.dir"))?.clone(),
             log_dirs: saved.get("log.dirs").ok_or_else(|| invalid("log.dirs"))?.clone(),

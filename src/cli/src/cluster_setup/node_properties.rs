@@ -9,6 +9,7 @@ use super::cluster::{Cluster, Security};
 use super::directory::{CA, CLIENT_LISTENER_STORE, NODE_STORE, SERVER_PROPERTIES};
 use super::node::Node;
 use super::properties_text::PropertiesText;
+use corelog_config::failover::SHORT_TIMEOUTS;
 use corelog_config::{BalancerMode, Given, Outside, STANDARD_AUTHORIZER};
 use corelog_security::jaas::SCRAM_MODULE;
 
@@ -40,6 +41,7 @@ pub fn server(cluster: &Cluster, node: &Node) -> Result<(String, Vec<String>), S
     }
     text.set("log.dirs", cluster.log_dirs(node).join(","));
     add_quorum(&mut text, cluster, node);
+    add_timeouts(&mut text, cluster);
     add_listeners(&mut text, cluster, node);
     if cluster.is_secured() {
         add_security(&mut text, cluster, node);
@@ -84,6 +86,16 @@ fn add_quorum(text: &mut PropertiesText, cluster: &Cluster, node: &Node) {
     if node.is_controller() && node.is_broker() && cluster.controllers().count() == 1 {
         text.comment("The only voter opens its controller listener, so that other nodes can join.");
         text.set("corelog.standalone", false);
+    }
+}
+
+fn add_timeouts(text: &mut PropertiesText, cluster: &Cluster) {
+    // They only fit together: a heartbeat interval that suits the default session could outlast the short one.
+    if cluster.has_short_timeouts && SHORT_TIMEOUTS.iter().all(|(key, _)| !cluster.overrides.contains_key(*key)) {
+        text.comment("A silent broker is replaced in 3 s. Change these together: see docs/cluster/REPLICATION.md.");
+        for (key, ms) in SHORT_TIMEOUTS {
+            text.set(key, ms);
+        }
     }
 }
 

@@ -328,3 +328,15 @@ fn only_new_clusters_balance_by_themselves() {
     setup.run("add-node two --roles controller").unwrap();
     assert_eq!(setup.of_nodes("corelog.balancer.mode"), ["auto", ""]);
 }
+
+#[test]
+fn only_a_new_cluster_without_timeouts_of_its_own_gets_the_short_ones() {
+    const KEY: &str = "broker.session.timeout.ms";
+    assert_eq!(Setup::created("one --override broker.heartbeat.interval.ms=3000").key(1, KEY), "");
+    let setup = Setup::created("one");
+    setup.run("add-node two").unwrap();
+    let saved = &setup.files()[&setup.path(SETUP)];
+    std::fs::write(setup.path(SETUP), saved.replace("short.timeouts=true\n", "")).unwrap();
+    setup.run("add-node three").unwrap();
+    assert_eq!(setup.of_nodes(KEY), ["2700", "2700", ""]);
+}
