@@ -13,6 +13,7 @@ pub enum Program {
     Replication,
     Controllers,
     Compressed,
+    Faults,
     Isolation,
     Mqtt,
     Registry,
@@ -36,7 +37,7 @@ impl Program {
         let rounds = if matches!(self, Self::Replication | Self::Compressed) { wanted } else { 1 };
         let mut command = self.command(item, once, rounds)?;
         let mut lines = self.figures(command.args(&item.args[1..]).env("BROKER", "corelog"), once)?;
-        if self == Self::Tiering && once.servers.kafka_libs.is_some() && item.wants("Kafka") {
+        if matches!(self, Self::Tiering | Self::Faults) && once.servers.kafka_libs.is_some() && item.wants("Kafka") {
             lines += &self.figures(command.env("BROKER", "apache-kafka"), once)?;
         }
         parse(&lines, rounds).map_err(io::Error::other)
@@ -45,6 +46,7 @@ impl Program {
     fn command(self, item: &Item, once: &Once, rounds: usize) -> io::Result<Command> {
         let servers = &once.servers;
         let script = match self {
+            Self::Faults => "faults.py",
             Self::Isolation => "isolation.py",
             Self::Mqtt => "mqtt.py",
             Self::Registry => "registry.py",
