@@ -2,7 +2,7 @@
 //! periodic tasks.
 
 use super::DifferingLogs;
-use super::brokers::{crashes::CrashDetector, registration, sessions::Sessions};
+use super::brokers::{crashes::CrashDetector, reachability::Reachability, registration, sessions::Sessions};
 use super::draft::Draft;
 use super::partitions::{elections, handover};
 use super::recovery::{Recovery, Timeouts};
@@ -28,6 +28,7 @@ pub struct ActiveController {
     sessions: Sessions,
     /// The server tells it of the brokers' connections.
     pub crashes: CrashDetector,
+    pub reachability: Reachability,
     pub differing_logs: DifferingLogs,
     recovery: Recovery,
     last_tick: Instant,
@@ -59,6 +60,7 @@ impl ActiveController {
         let response = Self {
             sessions: Sessions::new(image, config.session_timeout, now.mono),
             crashes: CrashDetector::default(),
+            reachability: Reachability::default(),
             differing_logs: DifferingLogs::default(),
             recovery: Recovery::default(),
             last_tick: now.mono,
@@ -142,12 +144,15 @@ impl ActiveController {
         let mut response = self.sessions.heartbeat(&mut draft, request, now.mono);
         if let Ok(response) = &mut response {
             let broker = BrokerId(request.broker_id);
+            self.reachability.heartbeat(draft.image(), request);
+            self.differing_logs.unreachable = self.reachability.unreachable(draft.image());
             self.differing_logs.take_report(&mut draft, request);
             self.recovery.follow(draft.image(), now.mono);
             self.recovery.take_answers(broker, request.broker_epoch, &request.log_ends);
             self.recover(&mut draft, now.mono);
             self.crashes.heartbeat(request);
             response.detects_crashes = self.config.crash_detection.is_some();
+            response.wants_peers = true;
             response.wanted_log_ends = self.recovery.questions_for(broker);
         }
         draft.finish(response)

@@ -17,12 +17,12 @@ mod tests;
 mod topics;
 
 pub use active::ActiveController;
-pub use brokers::crashes;
 pub use brokers::registration::{register_controller, unregister_broker, unregister_controller};
 pub use brokers::standalone::{
     BrokerStart, assign_directories, assign_directory, change_cordoned_dirs, change_log_dirs, register_broker,
     shut_down_broker, unfence_broker,
 };
+pub use brokers::{crashes, reachability};
 pub use config::{ControllerConfig, LocalNode, Mode, QuorumView};
 pub use configs::any_node::{QuorumRequest, alter_configs_in_quorum};
 pub use configs::{AlterContext, Alteration, KeyChange, SET, alter_configs, apply_log_levels, check_before_forwarding};

@@ -5,6 +5,7 @@ mod crashes;
 mod handover;
 mod partitions;
 mod quorum;
+mod reachability;
 mod recovery;
 
 use super::*;

@@ -2,6 +2,7 @@
 
 pub mod crashes;
 mod fencing;
+pub mod reachability;
 pub mod registration;
 pub mod sessions;
 pub mod standalone;

@@ -197,7 +197,10 @@ impl PartitionChange<'_> {
         let (adding, removing) = (&target.adding_replicas, &target.removing_replicas);
         let (isr, replicas) = (without(&target.isr, removing), without(&target.replicas, removing));
         let awaited = if adding.len() < removing.len() { &replicas } else { adding };
-        if !isr.is_empty() && contains_all(&isr, awaited) {
+        let lacks_successor = target.isr.contains(&target.leader)
+            && removing.contains(&target.leader)
+            && isr.iter().all(|id| self.draft.differing_logs.unreachable.contains(id));
+        if !isr.is_empty() && contains_all(&isr, awaited) && !lacks_successor {
             (target.isr, target.replicas) = (isr, replicas);
             target.adding_replicas.clear();
             target.removing_replicas.clear();
@@ -265,8 +268,12 @@ impl PartitionChange<'_> {
         let candidates = preferred.into_iter().chain([&self.current.leader]).chain(&target.replicas);
         let is_marked = self.current.leader == BrokerId::NONE && target.recovery == LeaderRecoveryState::Recovering;
         let is_in_doubt = |id: &BrokerId| is_marked && target.isr.contains(id) && self.reports_log_end(*id);
-        let mut able = candidates.copied().filter(|id| complete.contains(id) && self.can_lead(*id) && !is_in_doubt(id));
-        able.clone().find(|id| !self.draft.differing_logs.contains(*id, partition)).or_else(|| able.next())
+        let able = candidates.copied().filter(|id| complete.contains(id) && self.can_lead(*id) && !is_in_doubt(id));
+        let avoided = &self.draft.differing_logs;
+        let is_planned = able.clone().any(|id| id == self.current.leader);
+        let is_unreachable = |id: &BrokerId| *id != self.current.leader && avoided.unreachable.contains(id);
+        able.filter(|id| !(is_planned && is_unreachable(id)))
+            .min_by_key(|id| (avoided.contains(*id, partition), is_unreachable(id)))
     }
 
     /// When no replica is known to be complete, a last leader that cannot report its log has most likely lost least.

@@ -9,15 +9,19 @@ use std::sync::Arc;
 
 /// Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct DifferingLogs(BTreeMap<BrokerId, Arc<BTreeSet<TopicIdPartition>>>);
+pub struct DifferingLogs {
+    logs: BTreeMap<BrokerId, Arc<BTreeSet<TopicIdPartition>>>,
+    /// Elections also avoid the brokers that their peers cannot connect to.
+    pub(crate) unreachable: BTreeSet<BrokerId>,
+}
 
 impl DifferingLogs {
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.logs.is_empty()
     }
 
     pub(crate) fn contains(&self, broker: BrokerId, id: &TopicIdPartition) -> bool {
-        self.0.get(&broker).is_some_and(|logs| logs.contains(id))
+        self.logs.get(&broker).is_some_and(|logs| logs.contains(id))
     }
 
     /// Also moves the leadership of these logs away, where that is possible.
@@ -29,9 +33,9 @@ impl DifferingLogs {
             .map(|it| TopicIdPartition { topic_id: it.topic_id, partition: it.partition_index });
         let logs = Arc::new(BTreeSet::from_iter(ids.filter(|id| draft.image().partition(id).is_some())));
         if logs.is_empty() {
-            self.0.remove(&broker);
+            self.logs.remove(&broker);
         } else {
-            self.0.insert(broker, logs.clone());
+            self.logs.insert(broker, logs.clone());
         }
         draft.differing_logs = self.clone();
         for id in logs.iter() {

@@ -1,16 +1,19 @@
-//! Stays connected to a few other brokers, and reports those that begin to refuse connections (`controller::crashes`).
+//! Stays connected to a few other brokers, and reports which it reaches (`controller::reachability`) and which begin to
+//! refuse connections (`controller::crashes`).
 
 use super::Member;
+use super::reachability::is_ambiguous;
 use crate::shard::cluster::{broker_connection, broker_node};
 use corelog_cluster::controller::crashes::{Incarnation, watched_by};
+use corelog_cluster::controller::reachability::probed_by;
 use corelog_cluster::peer::{Backoff, Cause, Node};
 use corelog_protocol::ApiKey;
-use corelog_protocol::messages::extended::broker_heartbeat_request::RefusingBroker;
+use corelog_protocol::messages::extended::broker_heartbeat_request::{PeerContact, RefusingBroker};
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
-use std::future::poll_fn;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::{pending, poll_fn};
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
@@ -25,14 +28,27 @@ const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct CrashWatch {
-    /// The active controller wants the reports.
+    /// The active controller wants the reports of crashes.
     pub is_enabled: Cell<bool>,
+    /// It wants to know whom this broker reaches.
+    pub reports_peers: Cell<bool>,
     /// This broker is about to close its ports and keep its session.
     pub is_restarting: Cell<bool>,
     refusing: RefCell<BTreeSet<Incarnation>>,
+    /// The outcome of the last attempt to connect.
+    reached: RefCell<BTreeMap<Incarnation, bool>>,
 }
 
 impl CrashWatch {
+    pub fn peers(&self) -> Vec<PeerContact> {
+        let contact = |(&(id, broker_epoch), &is_reached): (&Incarnation, &bool)| PeerContact {
+            broker_id: id.0,
+            broker_epoch,
+            is_reached,
+        };
+        self.reached.borrow().iter().map(contact).collect()
+    }
+
     pub fn refusing_brokers(&self) -> Vec<RefusingBroker> {
         self.refusing
             .borrow()
@@ -42,16 +58,35 @@ impl CrashWatch {
     }
 }
 
+#[derive(Clone, PartialEq)]
+struct Target {
+    broker: Incarnation,
+    /// `None` if it lacks the inter-broker listener.
+    node: Option<Node>,
+    is_ambiguous: bool,
+    detects_crash: bool,
+}
+
+fn targets(member: &Member) -> Vec<Target> {
+    let Member { shard, crash_watch, .. } = member;
+    let (image, own) = (shard.image(), shard.shared.identity.node_id);
+    let watched = if crash_watch.is_enabled.get() { watched_by(&image, own) } else { Vec::new() };
+    let probed = probed_by(&image, own).filter(|it| crash_watch.reports_peers.get() && !watched.contains(it));
+    let target = |broker: Incarnation| {
+        let node = broker_node(shard, broker.0);
+        let is_ambiguous = node.as_ref().is_some_and(|node| is_ambiguous(shard, node));
+        Target { broker, node, is_ambiguous, detects_crash: watched.contains(&broker) }
+    };
+    watched.iter().copied().chain(probed).map(target).collect()
+}
+
 /// Runs until it is cancelled.
 pub(super) async fn run(member: Rc<Member>) {
-    let shard = &member.shard;
     let mut watches = Vec::new();
     loop {
         let changed = member.changed.listen();
-        let mut wanted = watched_by(&shard.borrow_image(), shard.shared.identity.node_id);
-        wanted.retain(|_| member.crash_watch.is_enabled.get());
-        let wanted: Vec<_> =
-            wanted.into_iter().filter_map(|(id, epoch)| Some((broker_node(shard, id)?, epoch))).collect();
+        let wanted = targets(&member);
+        member.crash_watch.reached.borrow_mut().retain(|broker, _| wanted.iter().any(|it| it.broker == *broker));
         watches.retain(|(target, _)| wanted.contains(target));
         for target in wanted {
             if watches.iter().all(|(watched, _)| *watched != target) {
@@ -85,12 +120,23 @@ impl Drop for Report<'_> {
 }
 
 /// A refusal counts only after a connection, so that a wrong address or a standing firewall rule is no evidence.
-async fn watch(member: &Member, (node, epoch): (Node, i64)) {
-    let (shard, broker) = (&member.shard, (node.id, epoch));
+async fn watch(member: &Member, Target { broker, node, is_ambiguous, detects_crash }: Target) {
+    let shard = &member.shard;
+    let note = |is_reached| {
+        if member.crash_watch.reached.borrow_mut().insert(broker, is_reached) != Some(is_reached) {
+            shard.membership.heartbeat_wanted.notify();
+        }
+    };
+    let Some(node) = node else {
+        note(false);
+        return pending().await;
+    };
     let mut connection = broker_connection(&shard.shared, node, "crash-watch");
     let (mut was_connected, mut report, mut backoff) = (false, None, RECONNECT_BACKOFF);
     loop {
-        match connection.version(ApiKey::ApiVersions, CONNECT_TIMEOUT).await {
+        let outcome = connection.version(ApiKey::ApiVersions, CONNECT_TIMEOUT).await;
+        note(outcome.is_ok() && !is_ambiguous);
+        match outcome {
             Ok(_) => {
                 let connected_at = clock::mono();
                 (was_connected, report) = (true, None);
@@ -99,7 +145,7 @@ async fn watch(member: &Member, (node, epoch): (Node, i64)) {
                     backoff = RECONNECT_BACKOFF;
                 }
             }
-            Err(error) if error.cause == Cause::Refused && was_connected => {
+            Err(error) if error.cause == Cause::Refused && was_connected && detects_crash => {
                 report.get_or_insert_with(|| Report::new(member, broker));
             }
             Err(_) => {}

@@ -93,6 +93,7 @@ impl Sender {
                     cordoned_log_dirs: can_cordon.then(|| self.directory_ids(LogDir::is_cordoned)),
                     log_ends: self.member.log_ends.take_answers(),
                     refusing_brokers: self.member.crash_watch.refusing_brokers(),
+                    peers: self.member.crash_watch.peers(),
                     load: self.member.load.measured.take(),
                     differing_logs: self.differing_logs(),
                 };
@@ -139,6 +140,7 @@ impl Sender {
         member.lifecycle.borrow_mut().heartbeat_accepted(&response, now);
         member.facts().last_heartbeat = Some(now);
         member.crash_watch.is_enabled.set(response.detects_crashes);
+        member.crash_watch.reports_peers.set(response.wants_peers);
         member.log_ends.ask(response.wanted_log_ends);
         if response.wants_load {
             member.load.wanted.notify();

@@ -4,6 +4,7 @@
 
 use crate::shard::Shard;
 use crate::shard::cluster::{broker_connection, broker_node};
+use corelog_cluster::peer::Node;
 use corelog_protocol::ApiKey;
 use corelog_ring::runtime;
 use std::net::IpAddr;
@@ -45,6 +46,17 @@ pub async fn check(shard: Rc<Shard>) {
         tracing::warn!("this broker cannot reach {advertised}, from which other brokers replicate: {error}");
         runtime::sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Whether a connection to `peer` could end at another broker, and so would prove nothing.
+pub(super) fn is_ambiguous(shard: &Shard, peer: &Node) -> bool {
+    let (image, listener) = (shard.image(), &shard.shared.config.listeners.inter_broker);
+    image.live_brokers().filter(|other| other.id != peer.id).any(|other| {
+        let is_local = other.id == shard.shared.identity.node_id && is_loopback(&peer.host);
+        other
+            .endpoint(listener)
+            .is_some_and(|it| it.port == peer.port && (it.host == peer.host || (is_local && !is_loopback(&it.host))))
+    })
 }
 
 fn is_loopback(host: &str) -> bool {
