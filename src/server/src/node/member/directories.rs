@@ -103,7 +103,10 @@ fn unreported_assignment(member: &Member, image: &MetadataImage, id: TopicIdPart
     let (recorded, standing) = (partition.directory_of(node), ReplicaStanding::of(image, partition, node));
     let actual = dirs.directory_id(&TopicPartition::new(topic.name.clone(), id.partition));
     let fault = shared.replica_faults.get(&id);
-    if standing.must_be_offline(fault, actual.is_none_or(|dir| !member.unwritable_dirs.borrow().contains(&dir))) {
+    // A disk often stalls before it fails. Its replicas stay offline under its own id, which lets the balancer rebuild them.
+    let has_failed = |dir| image.broker(node).is_some_and(|broker| !broker.is_online(dir));
+    let is_withdrawn = |dir| member.unwritable_dirs.borrow().contains(&dir) && !has_failed(dir);
+    if standing.must_be_offline(fault, !actual.is_some_and(is_withdrawn)) {
         let can_serve = !fault.is_some_and(ReplicaFault::prevents_serving);
         let needs_handover = can_serve && partition.leader == node;
         let assignment = Assignment { directory: Uuid::LOST, replica: id, can_serve, needs_handover };

@@ -98,8 +98,10 @@ impl Member {
 
     fn follow_changes(&self, before: &MetadataImage, image: &MetadataImage, delta: &MetadataDelta) {
         let (membership, node) = (&self.shard.membership, self.shard.shared.identity.node_id);
+        let online_dirs = |image: &MetadataImage| image.broker(node).map(|broker| broker.log_dirs.len());
+        let has_lost_dir = online_dirs(image) < online_dirs(before);
         // A new metadata.version may be the first that records directories.
-        let all = delta.features_changed.then(|| MetadataDelta::all_of(image));
+        let all = (delta.features_changed || has_lost_dir).then(|| MetadataDelta::all_of(image));
         let changed = all.as_ref().unwrap_or(delta).changed_partitions(image);
         membership.check_directories(changed.filter(|(_, _, p)| p.replicas.contains(&node)).map(|(id, ..)| id));
         repairs::follow_tiered_topics(&self.shard, image, delta);
