@@ -39,6 +39,7 @@ pub async fn handle(
     Ok(ListPartitionReassignmentsResponse {
         topics,
         balancer: balancer.unwrap_or_default(),
+        partition_count: if request.include_balancer { image.partition_count() as i64 } else { 0 },
         error_message: None,
         ..Default::default()
     })

@@ -5,8 +5,15 @@ use crate::client::{ClientError, Cluster};
 use crate::commands::{Streams, ToolError};
 use corelog_base::{ErrorCode, TopicPartition};
 use corelog_cluster::balancer::planner::{Assignment, Sizes};
+use corelog_cluster::balancer::status_request;
 use corelog_protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, UnregisterBrokerRequest};
+use corelog_ring::plain::pause;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A topic that is being created or deleted looks hidden for a moment.
+const HIDDEN_CHECKS: usize = 10;
+const HIDDEN_CHECK_INTERVAL: Duration = Duration::from_millis(300);
 
 /// A registered broker.
 pub struct Broker {
@@ -42,6 +49,42 @@ pub fn assignment(cluster: &mut Cluster) -> Result<Assignment, ClientError> {
         all.extend(topic.partitions.into_iter().map(|it| (TopicPartition::new(name.as_str(), it.index), it.replicas)));
     }
     Ok(all)
+}
+
+/// Says so if [`assignment`] is not the whole cluster. Metadata omits the topics that ACLs hide, without an error.
+pub fn hidden_partitions(cluster: &mut Cluster) -> Result<Option<String>, ClientError> {
+    let mut count = 0;
+    for _ in 0..HIDDEN_CHECKS {
+        count = count_hidden(cluster)?;
+        if count == 0 {
+            return Ok(None);
+        }
+        pause(HIDDEN_CHECK_INTERVAL);
+    }
+    Ok(Some(format!(
+        "The cluster has {count} partition(s) which you may not describe, or which are being created or deleted. You need Describe on all topics."
+    )))
+}
+
+fn count_hidden(cluster: &mut Cluster) -> Result<usize, ClientError> {
+    let total = cluster.call(|cluster| {
+        let answer = cluster.ask(At::Any, &status_request())?;
+        ClientError::check(answer.error_code, answer.error_message.as_deref())?;
+        Ok(answer.partition_count)
+    })?;
+    if total > 0 {
+        return Ok((total as usize).saturating_sub(assignment(cluster)?.len()));
+    }
+    // Java and older controllers tell no count, but running brokers list all their logs.
+    let mut logs = BTreeSet::new();
+    for (id, _) in registered(cluster)?.into_iter().filter(|(_, it)| !it.fenced) {
+        let Ok(answer) = cluster.ask(At::Broker(id), &DescribeLogDirsRequest { topics: None }) else { continue };
+        for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
+            logs.extend(topic.partitions.iter().map(|it| TopicPartition::new(&*topic.name, it.partition_index)));
+        }
+    }
+    let visible = assignment(cluster)?;
+    Ok(logs.iter().filter(|at| !visible.contains_key(at)).count())
 }
 
 /// Those of `brokers` with a log directory that is neither offline nor cordoned.
@@ -82,6 +125,11 @@ pub fn awaits_preferred_election(cluster: &mut Cluster) -> Result<bool, ClientEr
 
 /// `--verify --remove-broker`: unregisters the brokers that are empty and stopped. Fails until all are gone.
 pub fn finish_removal(cluster: &mut Cluster, removed: &[i32], streams: &mut Streams<'_>) -> Result<(), ToolError> {
+    if !removed.is_empty()
+        && let Some(why) = hidden_partitions(cluster)?
+    {
+        return Err(ToolError::Failed(why));
+    }
     let (all, registered) = (assignment(cluster)?, registered(cluster)?);
     let mut outcome = Ok(());
     for id in removed {

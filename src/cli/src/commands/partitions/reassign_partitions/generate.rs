@@ -30,6 +30,11 @@ pub fn run(cluster: &mut Cluster, arguments: &Arguments, streams: &mut Streams<'
         }
         let targets = brokers::with_usable_log_dir(cluster, targets)?;
         check_goals(cluster, arguments, &targets, !racks.is_empty())?;
+        match brokers::hidden_partitions(cluster)? {
+            Some(why) if chosen.is_none() && !arguments.remove_broker.is_empty() => return Err(ToolError::Failed(why)),
+            Some(why) => writeln!(streams.err, "Warning: the plan counts only a part of the cluster. {why}")?,
+            None => {}
+        }
         let now = chosen.unwrap_or_else(|| all.clone());
         let sizes = if arguments.balance { sizes(cluster, &registered, &now, arguments)? } else { Sizes::new() };
         let (traffic, room) = (&Sizes::new(), &BTreeMap::new());
