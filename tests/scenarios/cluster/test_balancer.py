@@ -75,10 +75,10 @@ def expect_throttles(cluster: Cluster, *expected: str) -> None:
 
 @contextmanager
 def producing(cluster: Cluster) -> Iterator[set[tuple]]:
-    """Writes with acks=all. Yields the partition, offset and value of each acknowledged record."""
+    """Writes with acks=all. Yields the partition and value of each acknowledged record: librdkafka does not always know the offset."""
     producer = confluent_kafka.Producer({"bootstrap.servers": cluster.address, "enable.idempotence": True, "log_level": 0})
     acknowledged, errors, stop = set(), [], threading.Event()
-    note = lambda error, record: errors.append(error) if error else acknowledged.add((record.partition(), record.offset(), record.value()))
+    note = lambda error, record: errors.append(error) if error else acknowledged.add((record.partition(), record.value()))
 
     def produce() -> None:
         while not stop.wait(0.1):
@@ -102,7 +102,7 @@ def expect_records(cluster: Cluster, acknowledged: set[tuple]) -> None:
     missing = set(acknowledged)
 
     def has_all() -> bool:
-        missing.difference_update((it.partition(), it.offset(), it.value()) for it in consumer.consume(100_000, 0.5))
+        missing.difference_update((it.partition(), it.value()) for it in consumer.consume(100_000, 0.5))
         return not missing
 
     wait_for(has_all, lambda: f"{len(missing)} acknowledged records are missing, such as {list(missing)[:5]}: {cluster.partitions('t')}", 60)
@@ -153,7 +153,8 @@ def test_five_brokers_on_small_disks_are_added_drained_killed_and_filled(make_di
         total = os.statvfs(disks[3].path).f_blocks * os.statvfs(disks[3].path).f_frsize
         with open(disks[3].path / "ballast", "wb") as ballast:
             os.posix_fallocate(ballast.fileno(), 0, disks[3].free_bytes() - total * 13 // 100)
-        wait_for(lambda: disks[3].free_bytes() >= total * 0.19 and status(cluster)["state"] == "idle", "space on the full disk")
+        is_explained = lambda it: it["state"] == "blocked" and "Broker 3 has no room for its share" in it["obstacles"][0]
+        wait_for(lambda: disks[3].free_bytes() >= total * 0.19 and is_explained(status(cluster)), "space on the full disk")
         assert replica_counts(cluster)[3] >= 2
         assert "no other broker has room" in tool(cluster, "node drain 4", 1).err
     expect_throttles(cluster)
@@ -236,3 +237,40 @@ def test_the_active_controller_is_replaced_and_the_quorum_survives_the_next_stop
     first.start(wait=False)
     tool(cluster, f"node may-stop {second.id} --timeout 120 --allow-unavoidable")
     assert "Waiting will not help" in tool(cluster, f"node may-stop {second.id} --timeout 120", 1).out
+
+
+def test_a_replica_on_a_failed_disk_is_rebuilt_and_a_rack_is_given_up(make_cluster: Callable[..., Cluster]) -> None:
+    settings = SETTINGS | {"corelog_balancer_mode": "auto", "corelog_balancer_heal_after_ms": 500, "offsets_topic_replication_factor": 3}
+    cluster = make_cluster(*[CORELOG] * 3, controllers=[CORELOG], **settings)
+    for node, rack in zip(cluster.brokers, "aba", strict=True):
+        node.properties["broker.rack"] = rack
+    good = cluster[1].log_dirs[0]
+    failing = good.with_name("failing")
+    cluster[1].log_dirs = [good, failing]
+    cluster[1].properties["cordoned.log.dirs"] = str(good)
+    cluster.start().create_topic("t", [[1, 2]], segment_ms=1)
+    assert cluster.produce("t", [b"first"], via=cluster[1]) == 0
+    failing.rename(failing.with_name("removed"))
+    failing.touch()
+    wait_for(lambda: cluster.produce("t", [b"rolls"], via=cluster[1]) != 0, "a write fails")
+    cluster.wait_for_state("t", lambda state: set(state.replicas) == set(state.isr) == {2, 3}, "the replica is rebuilt")
+
+    failing.unlink()
+    cluster[1].log_dirs = [good]
+    del cluster[1].properties["cordoned.log.dirs"]
+    cluster[1].restart()
+    assert "--allow-fewer-racks" in tool(cluster, "node drain 2", 1).err
+    assert "No consumer group can start" in tool(cluster, "node drain 2 --allow-fewer-racks").err
+    assert set(replica_counts(cluster)) == {1, 3}
+
+
+def test_no_command_overlooks_a_topic_that_acls_hide(make_cluster: Callable[..., Cluster]) -> None:
+    acls = {"authorizer_class_name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow_everyone_if_no_acl_found": "true"}
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], **SETTINGS, **acls).start()
+    cluster.create_topic("t", [[2]])
+    tool(cluster, "acls --add --deny-principal User:ANONYMOUS --operation Describe --topic t")
+    wait_for(lambda: "may not describe" in tool(cluster, "node may-stop 2", 1).out, "the ACL")
+    cluster[2].stop()
+    for line in "node remove 2", "reassign-partitions --generate --remove-broker 2":
+        said = tool(cluster, line, 1)
+        assert "may not describe" in said.out + said.err

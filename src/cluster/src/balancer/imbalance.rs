@@ -36,6 +36,11 @@ impl Measure {
         }
     }
 
+    fn mean_and_threshold(self, loads: &BTreeMap<i32, Load>) -> (i64, i64) {
+        let mean = loads.values().map(|load| self.of(load)).sum::<i64>() / loads.len().max(1) as i64;
+        (mean, (mean.saturating_mul(THRESHOLD_PERCENT) / 100).max(self.limits().0))
+    }
+
     /// The least threshold, and for how many intervals it must be exceeded.
     fn limits(self) -> (i64, u32) {
         match self {
@@ -45,6 +50,13 @@ impl Measure {
             Self::LedTraffic | Self::Traffic => (1 << 20, MEASURED_INTERVALS),
         }
     }
+}
+
+pub fn is_below_share(loads: &BTreeMap<i32, Load>, id: i32) -> bool {
+    [Measure::Replicas, Measure::Bytes].into_iter().any(|measure| {
+        let (mean, threshold) = measure.mean_and_threshold(loads);
+        mean - measure.of(&loads[&id]) > threshold
+    })
 }
 
 /// A broker that has been far from the mean for long enough.
@@ -64,6 +76,11 @@ pub struct Imbalance {
 }
 
 impl Imbalance {
+    /// The cluster is uneven, and the last search found no remedy.
+    pub fn persists(&self) -> bool {
+        self.failed_at.is_some() && !self.uneven_since.is_empty()
+    }
+
     /// A better assignment of the partitions that are `movable`, if one is due.
     pub fn remedy(
         &mut self,
@@ -98,9 +115,7 @@ impl Imbalance {
         loads.retain(|id, _| inventory.targets.contains(id));
         let (known, mut outliers) = (std::mem::take(&mut self.uneven_since), Vec::new());
         for measure in Measure::ALL {
-            let mean = loads.values().map(|load| measure.of(load)).sum::<i64>() / loads.len().max(1) as i64;
-            let (threshold_min, intervals) = measure.limits();
-            let threshold = (mean.saturating_mul(THRESHOLD_PERCENT) / 100).max(threshold_min);
+            let ((mean, threshold), (_, intervals)) = (measure.mean_and_threshold(&loads), measure.limits());
             let excesses = loads.iter().map(|(id, load)| (*id, measure.of(load) - mean));
             for (broker, excess) in excesses.filter(|(_, excess)| excess.abs() > threshold) {
                 let key = (broker, measure, excess > 0);

@@ -80,6 +80,8 @@ impl Move {
 pub enum Marker {
     /// A request to keep a broker empty.
     Drain { broker: i32, successor: Option<i32> },
+    /// The drain of this broker may leave partitions in fewer racks.
+    FewerRacks(i32),
     /// A request to balance the cluster once.
     Rebalance,
     /// The last such request was withdrawn, so a command that waits for it does not report success.
@@ -101,6 +103,7 @@ impl Marker {
         match self {
             Self::Drain { broker, successor: None } => format!("{PREFIX}drain.{broker}"),
             Self::Drain { broker, successor: Some(successor) } => format!("{PREFIX}drain.{broker}.{successor}"),
+            Self::FewerRacks(broker) => format!("{PREFIX}fewer.racks.{broker}"),
             Self::Rebalance => format!("{PREFIX}rebalance"),
             Self::RebalanceCancelled => format!("{PREFIX}rebalance.cancelled"),
             Self::RequestedRate(rate) => format!("{PREFIX}requested.rate.{rate}"),
@@ -119,6 +122,7 @@ impl Marker {
         let marker = match Vec::from_iter(key.strip_prefix(PREFIX)?.splitn(6, '.'))[..] {
             ["drain", broker] => Self::Drain { broker: id(broker)?, successor: None },
             ["drain", broker, successor] => Self::Drain { broker: id(broker)?, successor: Some(id(successor)?) },
+            ["fewer", "racks", broker] => Self::FewerRacks(id(broker)?),
             ["rebalance"] => Self::Rebalance,
             ["rebalance", "cancelled"] => Self::RebalanceCancelled,
             ["requested", "rate", text] => Self::RequestedRate(rate(text)?),
@@ -157,6 +161,11 @@ impl Markers {
 
     pub fn has(&self, marker: &Marker) -> bool {
         self.0.contains(marker)
+    }
+
+    /// Whether an operator has asked for the moves with this reason.
+    pub fn asks_for(&self, reason: Reason) -> bool {
+        reason == Reason::Drain || self.has(&Marker::Rebalance)
     }
 
     /// The draining brokers, with their successors.

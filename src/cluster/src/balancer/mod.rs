@@ -23,13 +23,13 @@ pub use markers::{Marker, Markers, Move, Reason};
 pub use plan::{DISK_MARGIN_PERCENT, Plan, PlannedMove};
 pub use reports::{REPORTED_LOGS_MAX, Report, Reports};
 pub use status::{Obstacle, State, status_request};
-pub use view::{Broker, Disk, Partition, View};
+pub use view::{Broker, Disk, Doubt, Partition, Usage, View};
 
 use corelog_base::invariants::{self, Violation, require};
 use corelog_base::{Instant, TopicPartition};
 use corelog_config::{BalancerConfig, BalancerMode};
 use imbalance::Imbalance;
-use outages::Outages;
+use outages::{FailedDisks, Outages};
 use pace::Pace;
 use plan::{Goals, Planning};
 use running::RunningMoves;
@@ -95,12 +95,13 @@ impl Changes {
         let (drains, mut partitions) = (view.markers.drains(), BTreeSet::new());
         for PlannedMove { what, before, after, .. } in &self.started {
             let added = after.iter().filter(|id| !before.contains(id)).count();
-            let has_target = view.is_up(what.to) && !drains.contains_key(&what.to);
+            let has_target =
+                view.brokers.get(&what.to).is_some_and(Broker::takes_replicas) && !drains.contains_key(&what.to);
             require(partitions.insert(&what.partition), "a partition has one move at a time")?;
             require(!view.partitions[&what.partition].is_reassigning(), "a move replaces no reassignment")?;
             require(BTreeSet::from_iter(after).len() == before.len(), "a move keeps the replication factor")?;
             require(added == usize::from(what.copies()), "a move copies at most one replica")?;
-            require(has_target || !what.copies(), "a target is up and not draining")?;
+            require(has_target || !what.copies(), "a target is up, reached and not draining")?;
         }
         self.cancelled.iter().try_for_each(|own| {
             require(view.markers.moves().any(|it| it == own), "only the balancer's moves are cancelled")?;
@@ -119,6 +120,7 @@ pub struct Step {
 #[derive(Debug, Default)]
 pub struct Balancer {
     outages: Outages,
+    failed_disks: FailedDisks,
     imbalance: Imbalance,
     running: RunningMoves,
     goals: Goals,
@@ -139,6 +141,7 @@ impl Balancer {
     pub fn step(&mut self, view: &View, config: &BalancerConfig, now: Instant) -> Step {
         let (holders, mut changes) = (view.holders(), Changes::default());
         self.outages.observe(view, &holders, now);
+        self.failed_disks.observe(view, now);
         let are_complete = self.running.finish(view, config, now, &mut changes);
         let mut obstacles = self.running.review(view, config, &self.outages, now, &mut changes);
         let (draining, drained): (Vec<_>, Vec<_>) =
@@ -146,7 +149,8 @@ impl Balancer {
         let has_request = view.markers.has(&Marker::Rebalance) || !draining.is_empty();
         // A plan is carried out as a whole or not at all, so proposals pause during a request.
         let is_proposal = config.mode == BalancerMode::Propose && !has_request;
-        let goals = self.goals(view, config, is_proposal || config.mode == BalancerMode::Auto, now, &mut obstacles);
+        let goals =
+            self.goals(view, &holders, config, is_proposal || config.mode == BalancerMode::Auto, now, &mut obstacles);
         if !(self.plan.follow(view) && are_complete) {
             self.planned_at = None;
         }
@@ -178,6 +182,7 @@ impl Balancer {
     fn goals(
         &self,
         view: &View,
+        holders: &BTreeSet<i32>,
         config: &BalancerConfig,
         is_unasked: bool,
         now: Instant,
@@ -185,8 +190,14 @@ impl Balancer {
     ) -> Goals {
         let (drains, is_requested) = (view.markers.drains(), view.markers.has(&Marker::Rebalance));
         let staying = || view.brokers.iter().filter(|(id, broker)| broker.is_up && !drains.contains_key(id));
-        let targets = staying().filter(|(_, broker)| !broker.is_cordoned).map(|(id, _)| *id).collect();
+        let targets = staying().filter(|(_, broker)| broker.takes_replicas()).map(|(id, _)| *id).collect();
         let mut goals = Goals { targets, drains: drains.clone(), is_requested, ..Goals::default() };
+        goals.fewer_racks.extend(drains.keys().filter(|id| view.markers.has(&Marker::FewerRacks(**id))));
+        goals.stalled_at = self.running.stalled_targets();
+        let stalls = self.running.recent_stalls(config, now).filter(|it| it.reason == Reason::Load);
+        goals.stalled_topics.extend(stalls.map(|it| it.partition.topic.to_string()));
+        let running = view.brokers.iter().filter(|(_, broker)| broker.is_up);
+        obstacles.extend(running.filter_map(|(id, broker)| Some(Obstacle::Doubted(*id, broker.doubt.clone()?))));
         if !is_unasked && !is_requested {
             return goals;
         }
@@ -198,6 +209,16 @@ impl Balancer {
                 Err(obstacle) => obstacles.push(obstacle),
             }
         }
+        for (&id, &(count, since)) in self.failed_disks.0.iter().filter(|(id, _)| !drains.contains_key(id)) {
+            obstacles.push(Obstacle::FailedDisk(id, count));
+            let due = config.heal_after.filter(|time| is_unasked && now.since(since) >= *time);
+            match due.map(|time| self.outages.check_restarts(now.since(since), time, now)) {
+                Some(Ok(())) => goals.failed.extend([id]),
+                Some(Err(obstacle)) => obstacles.push(obstacle),
+                None => {}
+            }
+        }
+        obstacles.extend(status::lagging_brokers(view));
         for (id, broker) in staying() {
             let margin = if self.goals.full.contains(id) { DISK_MARGIN_PERCENT } else { 0 };
             goals
@@ -209,7 +230,8 @@ impl Balancer {
         obstacles.extend(foreign.map(|(at, _)| Obstacle::Reassigning(at.clone())));
         let is_settled =
             is_requested || self.outages.changed_within(config.interval * SETTLING_INTERVALS, now).is_none();
-        goals.evens_out = down.is_empty() && foreign.is_none() && is_settled;
+        let awaits_broker = staying().any(|(id, it)| it.doubt.is_some() && (is_requested || holders.contains(id)));
+        goals.evens_out = down.is_empty() && !awaits_broker && foreign.is_none() && is_settled;
         goals
     }
 
@@ -233,6 +255,11 @@ impl Balancer {
                 self.imbalance.remedy(&planning.inventory(), || planning.movable(), config.interval, now)
             };
             proposed.into_iter().for_each(|proposed| planning.adopt(proposed));
+            planning.note_missing_shares();
+            if self.imbalance.persists() && planning.plan.obstacles.is_empty() {
+                let obstacle = planning.target_without_handover().map(Obstacle::LacksHandover);
+                planning.plan.obstacles.extend(obstacle);
+            }
         }
         (self.plan, self.planned_at) = (planning.plan, Some(now));
     }
@@ -240,8 +267,15 @@ impl Balancer {
     fn start_moves(&mut self, view: &View, pace: &mut Pace<'_>, changes: &mut Changes, obstacles: &mut Vec<Obstacle>) {
         let (held, mut taken) =
             (self.running.held(), BTreeSet::from_iter(view.markers.moves().map(|it| it.partition.clone())));
+        let mut endangering = BTreeSet::new();
         for planned in self.plan.moves.iter_mut().filter(|it| taken.insert(it.what.partition.clone())) {
             let at = &planned.what.partition;
+            if !view.markers.asks_for(planned.what.reason)
+                && let Some(id) = planned.endangered_by(view)
+            {
+                endangering.insert(id);
+                continue;
+            }
             let admitted = match planned.obstacle(&view.partitions[at]) {
                 Some(obstacle) => Err(obstacle),
                 None if held.contains(at) => Err(Obstacle::Held(at.clone())),
@@ -256,11 +290,15 @@ impl Balancer {
             }
             obstacles.extend(admitted.err());
         }
+        obstacles.extend(endangering.into_iter().map(Obstacle::LacksHandover));
     }
 
     /// Removes the markers that have served their purpose.
     fn update_requests(&mut self, view: &View, config: &BalancerConfig, draining: &[i32], changes: &mut Changes) {
-        let is_even = self.plan.evens_out && self.plan.moves.is_empty() && self.running.moves().is_empty();
+        let is_even = self.plan.evens_out
+            && self.goals.stalled_topics.is_empty()
+            && self.plan.moves.is_empty()
+            && self.running.moves().is_empty();
         if is_even {
             (self.planned_at, self.imbalance) = (None, Imbalance::default());
         }
@@ -269,6 +307,7 @@ impl Balancer {
             Marker::Imbalance => is_even || config.mode != BalancerMode::Auto,
             Marker::RequestedRate(_) => draining.is_empty() && (is_even || !self.goals.is_requested),
             Marker::Drain { broker, .. } => !view.brokers.contains_key(broker) && !draining.contains(broker),
+            Marker::FewerRacks(broker) => !self.goals.drains.contains_key(broker),
             Marker::Move(_) | Marker::Rate(_) | Marker::RebalanceCancelled | Marker::Removed(_) => false,
         };
         changes.removed.extend(view.markers.0.iter().filter(is_spent).cloned());

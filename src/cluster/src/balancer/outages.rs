@@ -18,6 +18,23 @@ struct Presence {
     has_changed: bool,
 }
 
+/// By running broker: how many of its replicas are on failed disks, and since when.
+#[derive(Debug, Default)]
+pub struct FailedDisks(pub BTreeMap<i32, (usize, Instant)>);
+
+impl FailedDisks {
+    pub fn observe(&mut self, view: &View, now: Instant) {
+        let known = std::mem::take(&mut self.0);
+        for id in view.partitions.values().flat_map(|it| &it.failed) {
+            self.0.entry(*id).or_insert((0, now)).0 += 1;
+        }
+        // A further disk gets the whole delay too.
+        for (id, (count, since)) in &mut self.0 {
+            *since = known.get(id).filter(|(before, _)| *before >= *count).map_or(now, |(_, since)| *since);
+        }
+    }
+}
+
 /// Knows only what it has seen, so all waits begin again with a new controller.
 #[derive(Debug, Default)]
 pub struct Outages(BTreeMap<i32, Presence>);
@@ -72,6 +89,11 @@ impl Outages {
         if downtime < heal_after {
             return Err(Obstacle::MayReturn(id, heal_after));
         }
+        self.check_restarts(downtime, heal_after, now)
+    }
+
+    /// Whether replicas that have been offline for `downtime` need not wait for a rolling restart.
+    pub fn check_restarts(&self, downtime: Duration, heal_after: Duration, now: Instant) -> Result<(), Obstacle> {
         match self.changed_within(heal_after / 3, now) {
             Some(other) if downtime < heal_after * DELAY_FACTOR_MAX => Err(Obstacle::Restarts(other)),
             _ => Ok(()),

@@ -77,7 +77,11 @@ impl<'a> Pace<'a> {
             return if self.incoming_traffic.contains_key(&next.to) {
                 Ok(false)
             } else {
-                Err(Obstacle::NoRoom(next.partition.clone(), next.to))
+                Err(Obstacle::NoRoom(
+                    next.partition.clone(),
+                    next.to,
+                    view.brokers[&next.to].usage(self.config.disk_percent_max),
+                ))
             };
         }
         *incoming += size;

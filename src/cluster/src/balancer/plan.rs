@@ -1,10 +1,11 @@
 //! From goals to an ordered list of moves, each of which changes one replica.
 
+use super::imbalance::is_below_share;
 use super::markers::{Move, Reason};
 use super::planner::{Assignment, Departure, Inventory, Load, NoTarget, Placement};
 use super::status::Obstacle;
 use super::view::{Partition, View};
-use corelog_base::TopicPartition;
+use corelog_base::{Instant, TopicPartition};
 use corelog_config::BalancerConfig;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const DISK_MARGIN_PERCENT: i64 = 5;
 /// A move that the controller has refused this often is planned anew.
 const ATTEMPTS_MAX: u8 = 3;
+/// A move beside a broker without handovers relies on so many in-sync replicas that stay.
+const STAYING_MIN: usize = 2;
 
 /// What a plan is made for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +24,14 @@ pub struct Goals {
     /// The brokers that may get replicas.
     pub targets: BTreeSet<i32>,
     pub dead: BTreeSet<i32>,
+    /// The running brokers whose replicas on failed disks are rebuilt.
+    pub failed: BTreeSet<i32>,
+    /// The draining brokers whose partitions may end up in fewer racks.
+    pub fewer_racks: BTreeSet<i32>,
+    /// As [`Placement::stalled_at`].
+    pub stalled_at: BTreeMap<i32, Instant>,
+    /// The topics that are not evened out for now, because that has stalled.
+    pub stalled_topics: BTreeSet<String>,
     /// With their successors.
     pub drains: BTreeMap<i32, Option<i32>>,
     /// The brokers that have a disk to relieve.
@@ -40,6 +51,15 @@ pub struct PlannedMove {
 }
 
 impl PlannedMove {
+    /// The broker without handovers through which this move could lose records or stop writes. As a leader, such a broker
+    /// is replaced at once and admits a replica early. As a target, it joins the ISR before its copy is on disk.
+    pub(super) fn endangered_by(&self, view: &View) -> Option<i32> {
+        let (Move { from, to, .. }, partition) = (self.what.clone(), &view.partitions[&self.what.partition]);
+        let is_thin = self.what.copies() && partition.isr.iter().filter(|id| **id != from).count() < STAYING_MIN;
+        let leader = view.pinned_leader(partition).filter(|id| is_thin || *id != self.after[0]);
+        leader.or((is_thin && partition.isr.contains(&from) && view.lacks_handover(to)).then_some(to))
+    }
+
     /// What keeps it from starting on `partition` as that is now.
     pub fn obstacle(&self, partition: &Partition) -> Option<Obstacle> {
         let (Move { reason, from, .. }, at) = (&self.what, || self.what.partition.clone());
@@ -67,10 +87,14 @@ impl Plan {
     /// Forgets the moves that have started. False if another no longer fits its partition.
     pub(super) fn follow(&mut self, view: &View) -> bool {
         let (mut is_valid, mut waiting) = (true, BTreeSet::new());
-        self.moves.retain(|planned| {
+        self.moves.retain_mut(|planned| {
             let Some(partition) = view.partitions.get(&planned.what.partition) else { return false };
             if partition.replicas == planned.after && (planned.what.copies() || !partition.awaits_election()) {
                 return false;
+            }
+            if partition.replicas == planned.after {
+                // Only the leader's handover is left.
+                planned.before.clone_from(&planned.after);
             }
             let is_next = waiting.insert(planned.what.partition.clone());
             is_valid &= !is_next || (partition.replicas == planned.before && planned.attempts < ATTEMPTS_MAX);
@@ -127,9 +151,10 @@ impl<'a> Planning<'a> {
         let mut planning =
             Self { view, config, goals, held, racks, assignment, room, placement, plan: Plan::default() };
         planning.placement = Placement::of(&planning.inventory());
+        planning.placement.stalled_at.clone_from(&goals.stalled_at);
         // The replicas of a stopped broker go first: they add no redundancy where they are.
         let (running, stopped): (Vec<_>, Vec<_>) = goals.drains.iter().partition(|(id, _)| view.is_up(**id));
-        goals.dead.iter().for_each(|id| planning.evacuate(*id, None, Reason::Redundancy));
+        goals.dead.union(&goals.failed).for_each(|id| planning.evacuate(*id, None, Reason::Redundancy));
         stopped
             .into_iter()
             .chain(running)
@@ -167,6 +192,7 @@ impl<'a> Planning<'a> {
     fn evacuate(&mut self, from: i32, successor: Option<i32>, reason: Reason) {
         let view = self.view;
         let mut held = Vec::from_iter(view.partitions.iter().filter(|(_, it)| it.replicas.contains(&from)));
+        held.retain(|(_, it)| !self.goals.failed.contains(&from) || it.failed.contains(&from));
         if let Some(id) = successor.filter(|id| !held.is_empty() && !self.goals.targets.contains(id)) {
             return self.plan.obstacles.push(Obstacle::NoSuccessor(id));
         }
@@ -188,8 +214,15 @@ impl<'a> Planning<'a> {
         let mut after = self.assignment[at].clone();
         // The rack of an unregistered broker is unknown.
         let racks = self.placement.rack_count(&after) - usize::from(!self.view.brokers.contains_key(&from));
-        let racks_min = racks + usize::from(reason == Reason::Racks);
-        self.placement.relocate(&mut after, Departure { from, bytes: self.view.size_of(at), successor, racks_min })?;
+        let racks_min = if self.goals.fewer_racks.contains(&from) { 0 } else { racks };
+        let in_rack_max = match reason.is_urgent() {
+            true => usize::MAX,
+            false => self.placement.in_rack_of(from, &after) - usize::from(reason == Reason::Racks),
+        };
+        let bytes = self.view.size_of(at);
+        self.placement.relocate(&mut after, Departure { from, bytes, successor, racks_min, in_rack_max })?;
+        let pinned = self.view.pinned_leader(&self.view.partitions[at]).filter(|_| !self.view.markers.asks_for(reason));
+        after.sort_by_key(|id| Some(*id) != pinned);
         self.push(at, after, reason);
         Ok(())
     }
@@ -208,7 +241,7 @@ impl<'a> Planning<'a> {
 
     /// Whether a move that is not urgent may be planned. The replica on `source` need not be in sync.
     fn may_move(&self, at: &TopicPartition, partition: &Partition, source: Option<i32>) -> bool {
-        let will_catch_up = |id| self.goals.is_requested && self.view.is_up(id);
+        let will_catch_up = |id| self.goals.is_requested && self.view.is_up(id) && !partition.failed.contains(&id);
         !self.held.contains(at)
             && !self.config.excludes(&at.topic)
             && partition.lagging().all(|id| Some(id) == source || will_catch_up(id))
@@ -222,7 +255,9 @@ impl<'a> Planning<'a> {
             for (at, bytes) in disk.logs.iter().filter(|(_, bytes)| **bytes > 0) {
                 if !self.assignment.get(at).is_some_and(|replicas| replicas.contains(&id)) {
                     excess -= bytes;
-                } else if self.may_move(at, &view.partitions[at], Some(id)) {
+                } else if self.may_move(at, &view.partitions[at], Some(id))
+                    && (self.goals.is_requested || view.pinned_leader(&view.partitions[at]) != Some(id))
+                {
                     logs.push((*bytes, at));
                 }
             }
@@ -234,21 +269,20 @@ impl<'a> Planning<'a> {
                     excess -= bytes;
                 }
             }
-            self.plan.obstacles.extend((excess > 0).then_some(Obstacle::StaysFull(id)));
+            self.plan.obstacles.extend((excess > 0).then(|| Obstacle::StaysFull(id, disk.usage())));
         }
     }
 
     fn spread_over_racks(&mut self) {
-        let targets = Vec::from_iter(self.goals.targets.iter().copied());
-        // While racks are being introduced, a broker without one would pass for a rack of its own.
-        if !targets.iter().all(|id| self.racks.contains_key(id)) {
-            return;
+        let mut racks = BTreeMap::<_, Vec<i32>>::new();
+        for id in &self.goals.targets {
+            // While racks are being introduced, a broker without one would pass for a rack of its own.
+            let Some(rack) = &self.view.brokers[id].rack else { return };
+            racks.entry(rack).or_default().push(*id);
         }
-        let racks = self.placement.rack_count(&targets);
         for (at, partition) in &self.view.partitions {
-            while self.placement.rack_count(&self.assignment[at]) < racks.min(partition.replicas.len())
+            while let Some(from) = self.crowded_follower(&self.assignment[at], &racks)
                 && self.may_move(at, partition, None)
-                && let Some(from) = self.placement.most_crowded_follower(&self.assignment[at])
             {
                 if let Err(why) = self.relocate(at, from, None, Reason::Racks) {
                     self.plan.obstacles.push(Obstacle::NoTarget(at.clone(), from, why));
@@ -258,9 +292,54 @@ impl<'a> Planning<'a> {
         }
     }
 
+    /// A follower whose rack has at least two replicas more than one of `racks` that has a free broker.
+    fn crowded_follower(&self, replicas: &[i32], racks: &BTreeMap<&String, Vec<i32>>) -> Option<i32> {
+        let from = self.placement.most_crowded_follower(replicas)?;
+        let crowd = Some(self.placement.in_rack_of(from, replicas)).filter(|count| *count > 1)?;
+        let count = |rack: &String| replicas.iter().filter(|id| self.racks.get(id) == Some(rack)).count();
+        racks
+            .iter()
+            .any(|(rack, ids)| count(rack) + 1 < crowd && ids.iter().any(|id| !replicas.contains(id)))
+            .then_some(from)
+    }
+
+    /// A target without handovers, unless an operator has asked for balance.
+    pub fn target_without_handover(&self) -> Option<i32> {
+        self.goals.targets.iter().copied().find(|id| !self.goals.is_requested && self.view.lacks_handover(*id))
+    }
+
+    /// Names the brokers that the plan leaves below their share for lack of room.
+    pub fn note_missing_shares(&mut self) {
+        let (view, percent) = (self.view, self.config.disk_percent_max - 2 * DISK_MARGIN_PERCENT);
+        let mut room = self.room.clone();
+        for PlannedMove { what, .. } in self.plan.moves.iter().filter(|it| it.what.copies()) {
+            room.entry(what.to).and_modify(|room| *room -= view.size_of(&what.partition));
+        }
+        let sizes = || view.sizes.values().filter(|bytes| **bytes > 0);
+        let replica_bytes = sizes().sum::<i64>() / sizes().count().max(1) as i64;
+        room.retain(|id, room| *room < replica_bytes && self.goals.targets.contains(id));
+        if room.is_empty() {
+            return;
+        }
+        let mut loads = self.inventory().loads(&Assignment::new());
+        loads.retain(|id, _| self.goals.targets.contains(id));
+        for id in room.into_keys().filter(|id| is_below_share(&loads, *id)) {
+            // A small disk that is filled with replicas is no reason for a standing alert.
+            let usage = view.brokers[&id].usage(percent);
+            if self.goals.is_requested || usage.other_bytes() > usage.total_bytes / 10 {
+                self.plan.obstacles.push(Obstacle::NoShare(id, percent, usage));
+            }
+        }
+    }
+
     /// The partitions that may move for leaders and load.
     pub fn movable(&self) -> Assignment {
-        let movable = self.view.partitions.iter().filter(|(at, partition)| self.may_move(at, partition, None));
+        let is_mixed = self.target_without_handover().is_some();
+        let is_safe =
+            |it: &Partition| !is_mixed || (it.replicas.len() > STAYING_MIN && self.view.pinned_leader(it).is_none());
+        let movable = self.view.partitions.iter().filter(|(at, it)| {
+            self.may_move(at, it, None) && is_safe(it) && !self.goals.stalled_topics.contains(&*at.topic)
+        });
         movable.map(|(at, partition)| (at.clone(), partition.replicas.clone())).collect()
     }
 
@@ -285,12 +364,13 @@ impl<'a> Planning<'a> {
         self.plan.evens_out = true;
     }
 
-    /// `replicas` with one more of `wanted`, in as many racks as possible.
+    /// `replicas` with one more of `wanted`, spread over the racks as evenly as possible.
     fn next_swap(&self, replicas: &[i32], wanted: &[i32]) -> Option<Vec<i32>> {
         let pairs = only_in(replicas, wanted).flat_map(|from| only_in(wanted, replicas).map(move |to| (from, to)));
         let swapped =
             pairs.map(|(from, to)| Vec::from_iter(replicas.iter().map(|id| if *id == from { to } else { *id })));
-        swapped.max_by_key(|replicas| self.placement.rack_count(replicas))
+        let crowding = |ids: &[i32]| ids.iter().map(|id| self.placement.in_rack_of(*id, ids)).sum::<usize>();
+        swapped.max_by_key(|replicas| (self.placement.rack_count(replicas), Reverse(crowding(replicas))))
     }
 }
 

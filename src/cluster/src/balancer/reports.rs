@@ -1,7 +1,7 @@
 //! The load that brokers report in their heartbeats.
 
 use super::planner::BYTES_MAX;
-use super::view::{Disk, View};
+use super::view::{Disk, Doubt, View};
 use corelog_base::{BrokerId, Instant, TopicPartition, Uuid};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::messages::extended::broker_heartbeat_request::LogDirLoad;
@@ -64,12 +64,22 @@ impl Reports {
         self.0.insert(broker, History { began, last: report, traffic });
     }
 
-    /// The cluster with its load.
-    pub fn view(&mut self, image: &MetadataImage) -> View {
+    /// The running brokers whose first report is due.
+    pub fn missing(&self, image: &MetadataImage) -> impl Iterator<Item = BrokerId> {
+        image.live_brokers().filter(|it| it.hands_over() && !self.0.contains_key(&it.id)).map(|it| it.id)
+    }
+
+    /// The cluster with its load. `unreached` has the brokers that their peers have not reached, with the peers that failed.
+    pub fn view(&mut self, image: &MetadataImage, unreached: BTreeMap<i32, Vec<i32>>) -> View {
         self.0.retain(|id, it| {
             image.broker(*id).is_some_and(|broker| !broker.fenced && broker.epoch == it.last.broker_epoch)
         });
         let mut view = View::of_image(image);
+        let unmeasured = self.missing(image).map(|id| (id.0, Doubt::Unmeasured));
+        let doubt = |peers: Vec<i32>| if peers.is_empty() { Doubt::Unconfirmed } else { Doubt::Unreachable(peers) };
+        for (id, doubt) in unmeasured.chain(unreached.into_iter().map(|(id, peers)| (id, doubt(peers)))) {
+            view.brokers.entry(id).and_modify(|broker| broker.doubt = Some(doubt));
+        }
         let name = |topic: &Uuid, index: i32| Some(TopicPartition::new(image.topic_by_id(topic)?.name.clone(), index));
         for (id, history) in &self.0 {
             for &LogDirLoad { total_bytes, usable_bytes, is_cordoned, ref logs } in &history.last.dirs {

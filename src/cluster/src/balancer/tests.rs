@@ -1,6 +1,7 @@
 //! The balancer on a model of a cluster, in which one tick is one interval.
 
 mod model;
+mod obstacles;
 
 use super::markers::is_change_by_balancer;
 use super::planner::NoTarget;
@@ -154,7 +155,8 @@ fn the_rate_rises_for_a_busy_partition_up_to_a_limit_and_a_stall_is_reported() {
         model.run(1);
     }
     assert_eq!(model.view.throttled_rate, Some(200_000_000));
-    model.expect(&Obstacle::Stalled(at, 2));
+    model.expect(&Obstacle::Throttled(at, 2, 200_000_000, GB));
+    assert_eq!(model.status.seconds_left, 0);
     model.view.throttled_rate = Some(7);
     model.run(60);
     assert_eq!((model.view.throttled_rate, Vec::from_iter(model.view.markers.0)), (Some(7), vec![drain(1)]));
@@ -245,6 +247,7 @@ fn markers_keep_their_stored_names_and_damaged_names_are_no_markers() {
     for (marker, name) in [
         (drain(3), "drain.3"),
         (Marker::Drain { broker: 3, successor: Some(6) }, "drain.3.6"),
+        (Marker::FewerRacks(3), "fewer.racks.3"),
         (Marker::Rebalance, "rebalance"),
         (Marker::RebalanceCancelled, "rebalance.cancelled"),
         (Marker::RequestedRate(5), "requested.rate.5"),

@@ -6,6 +6,7 @@ use corelog_base::{BrokerId, TopicPartition, Uuid};
 use corelog_config::BalancerConfig;
 use corelog_metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, ResourceType};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 #[derive(Clone, Debug, Default)]
 pub struct View {
@@ -31,6 +32,52 @@ pub struct Broker {
     pub is_cordoned: bool,
     /// Its online log directories; empty if it has not reported them.
     pub disks: Vec<Disk>,
+    pub doubt: Option<Doubt>,
+    /// It is known to run Apache Kafka or an older release, whose moves and elections can lose records.
+    pub lacks_handover: bool,
+    /// Its own [`THROTTLED_RATE`], which comes before the default.
+    pub throttled_rate: Option<i64>,
+}
+
+/// Why a running broker gets no replicas and leaderships.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Doubt {
+    #[error("no other broker has reached it yet")]
+    Unconfirmed,
+    #[error(
+        "brokers {0:?} cannot reach it at an address of its own. Check its advertised.listeners, certificate and firewall, or stop it"
+    )]
+    Unreachable(Vec<i32>),
+    #[error("it has not reported its disks yet. If that lasts, check whether one hangs")]
+    Unmeasured,
+    #[error("it does not answer this command. Check its advertised.listeners")]
+    Silent,
+}
+
+/// How full a disk is, in the balancer's terms.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    pub total_bytes: i64,
+    pub free_bytes: i64,
+    pub replica_bytes: i64,
+}
+
+impl Usage {
+    pub fn other_bytes(self) -> i64 {
+        (self.total_bytes - self.free_bytes - self.replica_bytes).max(0)
+    }
+}
+
+impl fmt::Display for Usage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let percent = 100 - self.free_bytes * 100 / self.total_bytes.max(1);
+        let [total, free, replicas, other] =
+            [self.total_bytes, self.free_bytes, self.replica_bytes, self.other_bytes()].map(|bytes| bytes / 1_000_000);
+        write!(
+            f,
+            "{percent}% full: of {total} MB, {free} are free, {replicas} are replicas, and {other} are stray logs, other files or reserved by the file system"
+        )
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -50,9 +97,15 @@ pub struct Partition {
     /// Without replicas that are repairing themselves.
     pub isr: Vec<i32>,
     pub leader: Option<i32>,
+    /// The replicas in a failed log directory of a running broker. Only [`View::of_image`] knows them.
+    pub failed: Vec<i32>,
 }
 
 impl Disk {
+    pub fn usage(&self) -> Usage {
+        Usage { total_bytes: self.total_bytes, free_bytes: self.usable_bytes, replica_bytes: self.logs.values().sum() }
+    }
+
     /// The bytes until it is `percent` full; negative beyond that.
     pub fn room(&self, percent: i64) -> i64 {
         self.usable_bytes - self.total_bytes / 100 * (100 - percent)
@@ -68,7 +121,19 @@ impl Broker {
             epoch: broker.epoch,
             is_cordoned: broker.cordoned_log_dirs.as_ref().is_some_and(has_all),
             disks: Vec::new(),
+            doubt: None,
+            lacks_handover: !broker.hands_over(),
+            throttled_rate: None,
         }
+    }
+
+    pub fn takes_replicas(&self) -> bool {
+        self.is_up && !self.is_cordoned && self.doubt.is_none()
+    }
+
+    /// Of the disk that decides [`Self::room`].
+    pub fn usage(&self, percent: i64) -> Usage {
+        self.open_disks().min_by_key(|disk| disk.room(percent)).map(Disk::usage).unwrap_or_default()
     }
 
     pub fn open_disks(&self) -> impl Iterator<Item = &Disk> {
@@ -94,6 +159,7 @@ impl Partition {
             removing: state.removing_replicas.iter().map(raw).collect(),
             isr: state.isr.iter().filter(|id| state.directory_of(**id) != Uuid::LOST).map(raw).collect(),
             leader: (state.leader != BrokerId::NONE).then_some(state.leader.0),
+            failed: Vec::new(),
         }
     }
 
@@ -119,18 +185,27 @@ impl Partition {
 impl View {
     /// Without sizes and traffic.
     pub fn of_image(image: &MetadataImage) -> Self {
+        let partition = |state: &PartitionRegistration| {
+            // `LOST` stands for a full or stalled disk or a repair, all of which pass.
+            let has_failed = |id: &&BrokerId| {
+                let dir = state.directory_of(**id);
+                dir != Uuid::LOST && image.broker(**id).is_some_and(|it| it.is_active() && !it.is_online(dir))
+            };
+            Partition {
+                failed: state.replicas.iter().filter(has_failed).map(|id| id.0).collect(),
+                ..Partition::of(state)
+            }
+        };
         let partitions = image.topics().flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|(index, it)| (TopicPartition::new(topic.name.clone(), *index), Partition::of(it)))
+            topic.partitions.iter().map(|(index, it)| (TopicPartition::new(topic.name.clone(), *index), partition(it)))
         });
-        let rate = image.config_value(ResourceType::Broker, "", THROTTLED_RATE);
+        let rate = |name: &str| image.config_value(ResourceType::Broker, name, THROTTLED_RATE)?.trim().parse().ok();
+        let broker = |it: &BrokerRegistration| Broker { throttled_rate: rate(&it.id.to_string()), ..Broker::of(it) };
         Self {
-            brokers: image.brokers().map(|broker| (broker.id.0, Broker::of(broker))).collect(),
+            brokers: image.brokers().map(|it| (it.id.0, broker(it))).collect(),
             partitions: partitions.collect(),
             markers: Markers::of_image(image),
-            throttled_rate: rate.and_then(|text| text.trim().parse().ok()),
+            throttled_rate: rate(""),
             ..Self::default()
         }
     }
@@ -154,6 +229,15 @@ impl View {
 
     pub fn is_up(&self, id: i32) -> bool {
         self.brokers.get(&id).is_some_and(|broker| broker.is_up)
+    }
+
+    pub fn lacks_handover(&self, id: i32) -> bool {
+        self.brokers.get(&id).is_some_and(|broker| broker.lacks_handover)
+    }
+
+    /// The leader, if replacing it could lose records.
+    pub fn pinned_leader(&self, partition: &Partition) -> Option<i32> {
+        partition.leader.filter(|id| self.lacks_handover(*id))
     }
 
     pub fn size_of(&self, partition: &TopicPartition) -> i64 {
@@ -203,6 +287,12 @@ impl View {
     /// A default rate that the balancer has not set.
     pub fn operators_rate(&self) -> Option<i64> {
         self.throttled_rate.filter(|rate| !self.markers.has(&Marker::Rate(*rate)))
+    }
+
+    /// As [`Self::copy_rate`], unless this broker has a rate of its own.
+    pub fn copy_rate_of(&self, id: i32, config: &BalancerConfig) -> i64 {
+        let own = self.brokers.get(&id).and_then(|broker| broker.throttled_rate);
+        own.map_or_else(|| self.copy_rate(config), |rate| rate.clamp(1, BYTES_MAX))
     }
 
     /// The bytes per second at which a broker copies.

@@ -60,7 +60,10 @@ impl Balancing {
         let (mut state, mut asked_all_at) = (Box::<(Balancer, Reports)>::default(), None);
         loop {
             let reconfigured = self.reconfigured.listen();
-            let image = shard.control.decide(|_, image, _| Decision::unchanged(Arc::new(image.clone()))).await?;
+            let observed = shard.control.decide(|active, image, _| {
+                Decision::unchanged((Arc::new(image.clone()), active.reachability.unconfirmed(image)))
+            });
+            let (image, unconfirmed) = observed.await?;
             let (own, all) = image.broker_configs(node.id);
             let (config, markers) =
                 (LiveSettings::new(&shard.shared.config, &own, &all).balancer, Markers::of_image(&image));
@@ -84,9 +87,10 @@ impl Balancing {
             (step, state) = runtime::blocking_in_background(move || {
                 let (balancer, reports) = &mut *state;
                 received.into_iter().for_each(|(broker, report)| reports.add(broker, report));
-                (balancer.step(&reports.view(&seen), &config, began), state)
+                (balancer.step(&reports.view(&seen, unconfirmed), &config, began), state)
             })
             .await;
+            self.wanted.borrow_mut().extend(state.1.missing(&image));
             let pause = BUSY_INTERVAL.min(interval).max((clock::mono().since(began) * PAUSE_FACTOR).min(interval));
             let Step { changes, status } = step;
             let is_busy =

@@ -54,6 +54,7 @@ fn current_status(session: &mut Session<'_, '_>) -> Result<BalancerStatus, ToolE
         return Ok(status);
     }
     session.say(NO_BALANCER)?;
+    session.require_all_topics()?;
     let view = observe::view(&mut session.cluster)?;
     Ok(preview(&mut Balancer::default(), &view, &observe::config(&mut session.cluster, &view)?))
 }

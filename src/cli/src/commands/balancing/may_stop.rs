@@ -6,6 +6,7 @@ use super::{observe, report};
 use crate::client::configs::ResourceType;
 use crate::client::{ClientError, Cluster};
 use crate::commands::ToolError;
+use crate::commands::partitions::reassign_partitions::brokers::hidden_partitions;
 use crate::commands::print::{array, json, string};
 use corelog_cluster::balancer::View;
 use corelog_protocol::json::Json;
@@ -32,6 +33,8 @@ pub fn run(session: &mut Session<'_, '_>, id: i32, allows_unavoidable: bool) -> 
         objections.retain(|it| !(it.is_unavoidable && allows_unavoidable));
         let is_final = objections.is_empty() || objections.iter().any(|it| it.is_unavoidable);
         if is_final || session.target.timeout.is_none() || session.has_timed_out() {
+            let hidden = hidden_partitions(&mut session.cluster)?;
+            objections.extend(hidden.map(|text| Objection { text, is_unavoidable: false }));
             return answer(session, id, &objections);
         }
         session.pause()?;

@@ -52,7 +52,7 @@ enum Action {
         joining: Joining,
     },
     /// Move all replicas off a broker, and keep it empty until --cancel
-    Drain(Node),
+    Drain(Leaving),
     /// Drain a running or dead node, wait until you have stopped it, and remove its vote and its registration
     Remove(Removal),
     /// Remove a node, and give its replicas to one that you have started
@@ -84,9 +84,26 @@ struct Node {
 }
 
 #[derive(Debug, Args)]
+struct Leaving {
+    /// Its node.id
+    id: i32,
+    #[command(flatten)]
+    flags: Flags,
+    /// Move its replicas even if their partitions end up in fewer racks
+    #[arg(long)]
+    allow_fewer_racks: bool,
+}
+
+impl Leaving {
+    fn request(&self, successor: Option<i32>) -> Request {
+        Request::Drain { broker: self.id, successor, allows_fewer_racks: self.allow_fewer_racks }
+    }
+}
+
+#[derive(Debug, Args)]
 struct Removal {
     #[command(flatten)]
-    node: Node,
+    node: Leaving,
     /// Remove one of three voters, although two survive no failure
     #[arg(long)]
     allow_fewer_voters: bool,
@@ -193,8 +210,9 @@ fn add(session: &mut Session<'_, '_>, &Node { id, ref flags }: &Node, joining: &
     session.say(format!("Node {id} is added."))
 }
 
-fn drain(session: &mut Session<'_, '_>, &Node { id, ref flags }: &Node) -> Result<(), ToolError> {
-    let (request, view) = (Request::Drain { broker: id, successor: None }, observe::view(&mut session.cluster)?);
+fn drain(session: &mut Session<'_, '_>, node: &Leaving) -> Result<(), ToolError> {
+    let Leaving { id, ref flags, .. } = *node;
+    let (request, view) = (node.request(None), observe::view(&mut session.cluster)?);
     if !view.knows(id) && !view.markers.drains().contains_key(&id) {
         return refuse_unknown(session, "broker", id, &view);
     }
@@ -214,7 +232,7 @@ fn remove(
     removal: &Removal,
     successor: Option<(i32, &Joining)>,
 ) -> Result<(), ToolError> {
-    let Node { id, ref flags } = removal.node;
+    let Leaving { id, ref flags, .. } = removal.node;
     let joined = successor.map(|(new, joining)| joining.await_node(session, new)).transpose()?;
     let joining = successor.zip(joined.map(|(quorum, _)| quorum));
     let (mut quorum, view) = (Quorum::watch(&mut session.cluster, id)?, observe::view(&mut session.cluster)?);
@@ -229,7 +247,7 @@ fn remove(
         quorum.caught_up.insert(*new);
     }
     removal.check_quorum(session, &quorum)?;
-    let request = view.knows(id).then_some(Request::Drain { broker: id, successor: successor.map(|(new, _)| new) });
+    let request = view.knows(id).then_some(removal.node.request(successor.map(|(new, _)| new)));
     request.map_or(Ok(()), |request| request.plan(session, flags, view))?;
     if let Some(((new, joining), seen)) = &joining {
         joining.add_vote(session, seen, *new, flags)?;
@@ -240,6 +258,7 @@ fn remove(
     }
     request.map_or(Ok(()), |request| request.carry_out(session, flags))?;
     let quorum = removal.await_stop(session)?;
+    session.require_all_topics()?;
     if observe::view(&mut session.cluster)?.holders().contains(&id) {
         return session.refuse(format!("Broker {id} has been given a new replica. Repeat the command."));
     }
@@ -288,7 +307,11 @@ fn forget(session: &mut Session<'_, '_>, id: i32, quorum: &Quorum) -> Result<(),
         other => unless_done(other, ErrorCode::ControllerIdNotRegistered)?,
     }
     unregister(&mut session.cluster, id)?;
-    apply::write_markers(&mut session.cluster, &[], |it| matches!(it, Marker::Drain { broker, .. } if *broker == id))?;
+    apply::write_markers(
+        &mut session.cluster,
+        &[],
+        |it| matches!(it, Marker::Drain { broker, .. } | Marker::FewerRacks(broker) if *broker == id),
+    )?;
     if let Some(dir) = &session.target.dir {
         session.say(cluster_setup::remove_node(dir, id).map_err(ToolError::Failed)?)?;
     }

@@ -63,6 +63,19 @@ pub fn config(cluster: &mut Cluster, view: &View) -> Result<BalancerConfig, Clie
     Ok(BalancerConfig { mode: BalancerMode::Off, ..BalancerConfig::of(&config.settings) })
 }
 
+/// Adds the rates that single brokers have. They matter only for the estimate, so a broker may fail to answer.
+pub fn add_rates(cluster: &mut Cluster, view: &mut View) {
+    for (id, broker) in view.brokers.iter_mut().filter(|(_, broker)| !broker.disks.is_empty()) {
+        let rate = number(cluster, *id, THROTTLED_RATE);
+        broker.throttled_rate = rate.filter(|rate| *rate < i64::MAX && Some(*rate) != view.throttled_rate);
+    }
+}
+
+/// A setting of one broker, if that tells it.
+pub fn number(cluster: &mut Cluster, broker: i32, key: &str) -> Option<i64> {
+    keys(cluster, ResourceType::Broker, &broker.to_string()).ok()?.remove(key)??.trim().parse().ok()
+}
+
 /// `None` if the active controller has no balancer.
 pub fn status(cluster: &mut Cluster) -> Result<Option<BalancerStatus>, ClientError> {
     let ask = |cluster: &mut Cluster, at| {

@@ -21,7 +21,8 @@ fn bytes_left(status: &BalancerStatus) -> i64 {
 /// `None` if nothing has to move.
 pub fn work_left(status: &BalancerStatus) -> Option<String> {
     let (moves, bytes, time) = (move_count(status), size(bytes_left(status) as f64), time(status.seconds_left as f64));
-    (moves > 0).then(|| format!("{moves} move{}, {bytes} to copy, about {time}", if moves == 1 { "" } else { "s" }))
+    let estimate = if status.seconds_left > 0 { format!(", about {time}") } else { String::new() };
+    (moves > 0).then(|| format!("{moves} move{}, {bytes} to copy{estimate}", if moves == 1 { "" } else { "s" }))
 }
 
 /// The first of `count` reasons, each indented on a new line.

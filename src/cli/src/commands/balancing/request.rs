@@ -7,13 +7,19 @@ use crate::commands::print::json;
 use clap::{Args, value_parser};
 use corelog_base::TopicPartition;
 use corelog_cluster::balancer::{
-    Balancer, BalancerStatus, DISK_MARGIN_PERCENT, Marker, Markers, Move, Obstacle, Plan, Reason, State, View,
+    Balancer, BalancerStatus, DISK_MARGIN_PERCENT, Doubt, Marker, Markers, Move, Obstacle, Plan, Reason, State, View,
 };
 use corelog_config::{BalancerConfig, BalancerMode};
 use corelog_ring::clock;
 use std::time::Duration;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// The topics that are created at their first use, with the key of their replication factor and what needs them.
+const INTERNAL_TOPICS: [(&str, &str, &str); 3] = [
+    ("__consumer_offsets", "offsets.topic.replication.factor", "consumer group"),
+    ("__transaction_state", "transaction.state.log.replication.factor", "transaction"),
+    ("__share_group_state", "share.coordinator.state.topic.replication.factor", "share group"),
+];
 
 #[derive(Debug, Args)]
 pub struct Flags {
@@ -33,6 +39,7 @@ pub enum Request {
     Drain {
         broker: i32,
         successor: Option<i32>,
+        allows_fewer_racks: bool,
     },
     /// With the broker that is to get its share.
     Rebalance(Option<i32>),
@@ -49,16 +56,20 @@ pub fn preview(balancer: &mut Balancer, view: &View, config: &BalancerConfig) ->
 
 impl Request {
     fn markers(self, flags: &Flags) -> Vec<Marker> {
-        let own = match self {
-            Self::Drain { broker, successor } => Marker::Drain { broker, successor },
-            Self::Rebalance(_) => Marker::Rebalance,
+        let (own, racks) = match self {
+            Self::Drain { broker, successor, allows_fewer_racks } => {
+                (Marker::Drain { broker, successor }, allows_fewer_racks.then_some(Marker::FewerRacks(broker)))
+            }
+            Self::Rebalance(_) => (Marker::Rebalance, None),
         };
-        [own].into_iter().chain(flags.throttle.map(Marker::RequestedRate)).collect()
+        [own].into_iter().chain(racks).chain(flags.throttle.map(Marker::RequestedRate)).collect()
     }
 
     fn replaces(self, flags: &Flags, marker: &Marker) -> bool {
         match (self, marker) {
-            (Self::Drain { broker: own, .. }, Marker::Drain { broker, .. }) => own == *broker,
+            (Self::Drain { broker: own, .. }, Marker::Drain { broker, .. } | Marker::FewerRacks(broker)) => {
+                own == *broker
+            }
             (Self::Rebalance(_), Marker::Rebalance | Marker::RebalanceCancelled) => true,
             (_, Marker::RequestedRate(_)) => flags.throttle.is_some(),
             _ => false,
@@ -67,6 +78,8 @@ impl Request {
 
     /// Prints the plan, or refuses the request.
     pub fn plan(self, session: &mut Session<'_, '_>, flags: &Flags, mut view: View) -> Result<(), ToolError> {
+        session.require_all_topics()?;
+        observe::add_rates(&mut session.cluster, &mut view);
         let config = observe::config(&mut session.cluster, &view)?;
         view.markers.0.retain(|marker| !self.replaces(flags, marker));
         view.markers.0.extend(self.markers(flags));
@@ -78,6 +91,9 @@ impl Request {
                 "Refused, and nothing was changed:{}",
                 report::reasons(&objections, objections.len())
             ));
+        }
+        if matches!(self, Self::Drain { .. }) {
+            warn_of_internal_topics(session, &view)?;
         }
         if session.target.connect.json() {
             json(session.streams, &report::document(&status))?;
@@ -103,25 +119,25 @@ impl Request {
                     Obstacle::NoTarget(_, from, _) => drains.contains_key(from),
                     other => matches!(other, Obstacle::NoSuccessor(_)),
                 });
-                let logs =
-                    view.brokers.get(&broker).into_iter().flat_map(|it| &it.disks).flat_map(|disk| disk.logs.keys());
-                let hidden = logs.filter(|at| !view.partitions.contains_key(at));
-                let hidden = hidden.map(|at| {
-                    format!(
-                        "Broker {broker} has {at}, which you may not describe, or which is being created or deleted."
-                    )
-                });
                 let is_last = view.brokers.keys().all(|id| drains.contains_key(id));
                 let last = is_last.then(|| "No other broker would remain.".to_owned());
-                last.into_iter().chain(impossible.map(Obstacle::to_string)).chain(offline).chain(hidden).collect()
+                last.into_iter().chain(impossible.map(Obstacle::to_string)).chain(offline).collect()
             }
             Self::Rebalance(added) => {
                 let down = view.holders().into_iter().filter(|id| !view.is_up(*id) && !drains.contains_key(id));
                 let percent = config.disk_percent_max - 2 * DISK_MARGIN_PERCENT;
+                let gets_nothing = |id| {
+                    plan.obstacles.iter().any(|it| matches!(it, Obstacle::NoShare(broker, ..) if *broker == id))
+                        && !plan.moves.iter().any(|it| it.what.copies() && it.what.to == id)
+                };
                 let unfit = added.and_then(|id| match view.brokers.get(&id)? {
-                    _ if drains.contains_key(&id) => Some(format!("Broker {id} is drained. Run `corelog node drain {id} --cancel` first.")),
+                    _ if drains.contains_key(&id) => {
+                        Some(format!("Broker {id} is drained. Run `corelog node drain {id} --cancel` first."))
+                    }
                     broker if broker.is_cordoned => Some(format!("Broker {id} is cordoned (cordoned.log.dirs).")),
-                    broker => (broker.room(percent)? < 0).then(|| format!("A disk of broker {id} is over {percent}% full, too near to corelog.balancer.disk.max.percent.")),
+                    broker if broker.disks.is_empty() => Some(Obstacle::Doubted(id, Doubt::Silent).to_string()),
+                    broker => (broker.room(percent)? < 0 || gets_nothing(id))
+                        .then(|| Obstacle::NoShare(id, percent, broker.usage(percent)).to_string()),
                 });
                 down.map(|id| Obstacle::Down(id).to_string()).chain(unfit).collect()
             }
@@ -173,6 +189,25 @@ impl Request {
     }
 }
 
+/// A cluster may never need these topics, so too few brokers for them are no reason to refuse.
+fn warn_of_internal_topics(session: &mut Session<'_, '_>, view: &View) -> Result<(), ToolError> {
+    let drains = view.markers.drains();
+    let staying = || view.brokers.iter().filter(|(id, _)| !drains.contains_key(id));
+    let Some((id, _)) = staying().find(|(_, broker)| !broker.disks.is_empty()) else { return Ok(()) };
+    let count = staying().count() as i64;
+    for (topic, key, user) in INTERNAL_TOPICS {
+        if !view.partitions.contains_key(&TopicPartition::new(topic, 0))
+            && let Some(factor) = observe::number(&mut session.cluster, *id, key).filter(|factor| *factor > count)
+        {
+            writeln!(
+                session.streams.err,
+                "Warning: {topic} does not exist yet, and {count} broker(s) are too few for {key}={factor}. No {user} can start until you lower that or add a broker."
+            )?;
+        }
+    }
+    Ok(())
+}
+
 /// Prints the progress until there is an `outcome`. Runs the balancer whenever the active controller has none.
 fn watch<T>(
     session: &mut Session<'_, '_>,
@@ -205,10 +240,13 @@ fn step_locally(
     session: &mut Session<'_, '_>,
     local: &mut Option<(Balancer, BalancerConfig)>,
 ) -> Result<BalancerStatus, ToolError> {
-    let view = observe::view(&mut session.cluster)?;
+    let mut view = observe::view(&mut session.cluster)?;
+    // This controller collects no reports from peers, so the command's own connection is the evidence.
+    view.brokers.values_mut().filter(|it| it.disks.is_empty()).for_each(|it| it.doubt = Some(Doubt::Silent));
     let (balancer, config) = match local {
         Some(running) => running,
         None => {
+            session.require_all_topics()?;
             session.say(
                 "The controller has no balancer, so this command does the work. Repeat it if it is interrupted.",
             )?;

@@ -2,6 +2,7 @@
 
 use crate::client::Cluster;
 use crate::cluster_setup;
+use crate::commands::partitions::reassign_partitions::brokers::hidden_partitions;
 use crate::commands::{Connect, Streams, ToolError};
 use clap::Args;
 use corelog_base::Instant;
@@ -70,6 +71,11 @@ impl Session<'_, '_> {
     pub fn refuse<T>(&mut self, why: impl Display) -> Result<T, ToolError> {
         writeln!(self.streams.err, "{why}")?;
         Err(ToolError::Exit(1))
+    }
+
+    /// Refuses a user from whom ACLs hide topics.
+    pub fn require_all_topics(&mut self) -> Result<(), ToolError> {
+        hidden_partitions(&mut self.cluster)?.map_or(Ok(()), |why| self.refuse(why))
     }
 
     pub fn elapsed(&self) -> Duration {

@@ -2,7 +2,7 @@
 //! bytes where sizes are known.
 
 use super::Inventory;
-use corelog_base::TopicPartition;
+use corelog_base::{Instant, TopicPartition};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +22,8 @@ pub struct Placement {
     replica_bytes: i64,
     /// As [`Inventory::room`].
     room: BTreeMap<i32, i64>,
+    /// When a move to each broker last stalled. [`Self::relocate`] tries the others first, and then these in turn.
+    pub stalled_at: BTreeMap<i32, Instant>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +45,8 @@ pub struct Departure {
     pub successor: Option<i32>,
     /// The fewest racks that the partition may be in afterwards.
     pub racks_min: usize,
+    /// The most replicas of the partition that its new rack may have afterwards.
+    pub in_rack_max: usize,
 }
 
 /// Why no broker can take a replica.
@@ -54,6 +58,16 @@ pub enum NoTarget {
     Racks,
     #[error("no other broker has room for it (corelog.balancer.disk.max.percent)")]
     Disks,
+}
+
+impl NoTarget {
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Self::Brokers => "Add a broker.",
+            Self::Racks => "Add one there, or drain with --allow-fewer-racks.",
+            Self::Disks => "Free some space, or add a broker.",
+        }
+    }
 }
 
 #[derive(Default)]
@@ -80,7 +94,16 @@ impl Placement {
         let (mut replicas, mut leaders) = (Counts::default(), Counts::default());
         existing.values().flatten().for_each(|broker| replicas.add(*broker, 1));
         existing.values().filter_map(|brokers| brokers.first()).for_each(|broker| leaders.add(*broker, 1));
-        Self { racks, targets, replicas, leaders, bytes: Counts::default(), replica_bytes: 1, room: BTreeMap::new() }
+        Self {
+            racks,
+            targets,
+            replicas,
+            leaders,
+            bytes: Counts::default(),
+            replica_bytes: 1,
+            room: BTreeMap::new(),
+            stalled_at: BTreeMap::new(),
+        }
     }
 
     /// With sizes and free space, which [`Self::relocate`] weighs.
@@ -105,15 +128,20 @@ impl Placement {
         (0..brokers.len()).filter(|at| self.rack_mates(brokers[*at], &brokers[..*at], &[]) == 0).count()
     }
 
+    /// How many of `replicas` are in the rack of `member`, which is one of them.
+    pub fn in_rack_of(&self, member: i32, replicas: &[i32]) -> usize {
+        self.rack_mates(member, replicas, &[member]) + 1
+    }
+
     /// Gives one of `replicas` to another broker.
     pub fn relocate(&mut self, replicas: &mut [i32], departure: Departure) -> Result<(), NoTarget> {
-        let Departure { from, bytes, successor, racks_min } = departure;
+        let Departure { from, bytes, successor, racks_min, in_rack_max } = departure;
         let staying = Vec::from_iter(replicas.iter().copied().filter(|broker| *broker != from));
         let free = self.targets.iter().filter(|broker| !replicas.contains(broker));
         let mut candidates = Vec::from_iter(free.map(|broker| (*broker, self.rack_mates(*broker, &staying, &[]))));
         candidates.first().ok_or(NoTarget::Brokers)?;
         let racks = self.rack_count(&staying);
-        candidates.retain(|(_, mates)| racks + usize::from(*mates == 0) >= racks_min);
+        candidates.retain(|(_, mates)| racks + usize::from(*mates == 0) >= racks_min && *mates < in_rack_max);
         candidates.first().ok_or(NoTarget::Racks)?;
         candidates.retain(|(broker, _)| self.room.get(broker).is_none_or(|room| bytes <= *room));
         // A large replica goes where the bytes are fewest, and a small one where the replicas are.
@@ -121,8 +149,9 @@ impl Placement {
             i128::from(bytes) * i128::from(self.bytes.of(broker))
                 + i128::from(self.replica_bytes).pow(2) * i128::from(self.replicas.of(broker))
         };
-        let best =
-            candidates.into_iter().min_by_key(|(broker, mates)| (Some(*broker) != successor, *mates, load(*broker)));
+        let best = candidates.into_iter().min_by_key(|(broker, mates)| {
+            (self.stalled_at.get(broker).copied(), Some(*broker) != successor, *mates, load(*broker))
+        });
         let (to, _) = best.ok_or(NoTarget::Disks)?;
         self.replace(replicas, from, to);
         self.bytes.add(from, -bytes);

@@ -19,6 +19,8 @@ pub struct Model {
     pub sizes: Sizes,
     /// Other files on each broker's disk.
     pub ballast: BTreeMap<i32, i64>,
+    /// The brokers that copy nothing.
+    pub stuck: Vec<i32>,
     /// The bytes of all completed moves.
     pub copied: i64,
     progress: Sizes,
@@ -43,6 +45,7 @@ impl Model {
             random: StdRng::seed_from_u64(seed),
             sizes,
             ballast,
+            stuck: Vec::new(),
             copied,
             progress,
             deleted,
@@ -82,7 +85,8 @@ impl Model {
             BTreeSet::from_iter(ids.iter().map(|id| self.view.brokers[id].rack.as_ref().ok_or(*id))).len()
         };
         let partition = self.view.partitions.get_mut(at).unwrap();
-        assert!(racks(&replicas) >= racks(&partition.replicas), "{at} loses a rack");
+        let may_lose = partition.replicas.iter().any(|id| self.view.markers.has(&Marker::FewerRacks(*id)));
+        assert!(may_lose || racks(&replicas) >= racks(&partition.replicas), "{at} loses a rack");
         partition.adding = replicas.iter().copied().filter(|id| !partition.replicas.contains(id)).collect();
         partition.removing = partition.replicas.iter().copied().filter(|id| !replicas.contains(id)).collect();
         partition.replicas = replicas;
@@ -131,7 +135,11 @@ impl Model {
     fn replicate(&mut self) {
         let is_up = |id: &i32| self.view.brokers[id].is_up;
         for (at, it) in &mut self.view.partitions {
-            if it.is_reassigning() && it.leader.iter().any(is_up) && is_up(&it.adding[0]) {
+            if it.is_reassigning()
+                && it.leader.iter().any(is_up)
+                && is_up(&it.adding[0])
+                && !self.stuck.contains(&it.adding[0])
+            {
                 self.progress.entry(at.clone()).and_modify(|bytes| *bytes += GB);
                 if self.progress[at] >= self.sizes[at] {
                     self.copied += self.sizes[at];
@@ -139,12 +147,13 @@ impl Model {
                     it.adding.clear();
                 }
             }
+            it.failed.retain(|id| it.replicas.contains(id) || it.removing.contains(id));
             it.isr = it
                 .replicas
                 .iter()
                 .chain(&it.removing)
                 .copied()
-                .filter(|id| is_up(id) && !it.adding.contains(id))
+                .filter(|id| is_up(id) && !it.adding.contains(id) && !it.failed.contains(id))
                 .collect();
             it.leader = it.leader.filter(|id| it.isr.contains(id)).or(it.isr.first().copied());
         }
