@@ -48,6 +48,7 @@ impl Features {
             return Self {
                 tiering: situation == Situation::Retention && one_in(3),
                 compression: one_in(6),
+                racks: situation == Situation::Balancing && one_in(2),
                 single_copy: is_unclean,
                 unclean_elections: is_unclean && one_in(2),
                 unflushed: one_in(2),

@@ -35,6 +35,7 @@ pub async fn run(seed: u64, forced: Option<Situation>) -> u64 {
     let brokers = match situation {
         _ if is_standalone => 1,
         Situation::SlowReassignment => 5,
+        Situation::Balancing => 6,
         Situation::Handover => 4,
         _ if situation.is_drill() => 3,
         _ if features.balancer => pick(&[4, 4, 5]),

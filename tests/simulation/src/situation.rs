@@ -75,6 +75,8 @@ pub enum Situation {
     HeldCore,
     /// Drill: planned changes of leader under producers with acks=1, while links are slow.
     Handover,
+    /// Drill: the balancer drains, heals and spreads over racks, beside a broker that its peers cannot reach.
+    Balancing,
 }
 
 /// Each drill with its weight among the seeds of a cluster, and among those of a standalone node.
@@ -92,6 +94,7 @@ const DRILLS: &[(Situation, usize, usize)] = &[
     (Situation::SlowReassignment, 1, 0),
     (Situation::HeldCore, 2, 0),
     (Situation::Handover, 3, 0),
+    (Situation::Balancing, 3, 0),
 ];
 
 impl Situation {

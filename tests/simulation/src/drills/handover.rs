@@ -14,7 +14,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-type Acknowledged = Rc<RefCell<Vec<Batch>>>;
+pub(super) type Acknowledged = Rc<RefCell<Vec<Batch>>>;
 
 pub(super) async fn run(drill: &Drill) {
     drill.create_with_segments(false, "50000").await;
@@ -52,7 +52,7 @@ async fn move_before_power_cut(drill: &Drill, acknowledged: &Acknowledged) {
     check_kept(spare, acknowledged);
 }
 
-async fn produce(mut client: Client, acknowledged: Acknowledged) {
+pub(super) async fn produce(mut client: Client, acknowledged: Acknowledged) {
     loop {
         match write_with_leader_ack(&mut client, 0).await {
             Ok(batch) => acknowledged.borrow_mut().push(batch),
@@ -75,7 +75,7 @@ fn delay_links(drill: &Drill, leader: &Node) {
     }
 }
 
-async fn reassign(drill: &Drill, target: &[&Node]) {
+pub(super) async fn reassign(drill: &Drill, target: &[&Node]) {
     let ids = Vec::from_iter(target.iter().map(|node| node.id));
     let has_begun = |state: PartitionRegistration| {
         state.replicas.iter().filter(|id| !state.removing_replicas.contains(id)).eq(&ids)
@@ -88,7 +88,7 @@ async fn reassign(drill: &Drill, target: &[&Node]) {
     eventually(|| ensure(drill.state().is_some_and(|state| !state.is_reassigning()), why)).await;
 }
 
-fn check_kept(leader: &Node, acknowledged: &Acknowledged) {
+pub(super) fn check_kept(leader: &Node, acknowledged: &Acknowledged) {
     let kept = BTreeSet::from_iter(replica_log::read(leader.machine, NAME).into_iter().map(|(batch, _)| batch));
     let lost = acknowledged.borrow().iter().find(|batch| !kept.contains(batch)).copied();
     assert_eq!(lost, None, "{NAME}: broker {} lacks a batch that was acknowledged with acks=1", leader.id);

@@ -2,6 +2,7 @@
 //! else goes wrong, so the checks can be exact in both directions.
 
 mod absence;
+mod balancing;
 mod controller;
 mod damage;
 mod elections;
@@ -49,6 +50,7 @@ pub async fn run(cluster: &Rc<Cluster>, situation: Situation) {
         Situation::LateIsrChange => controller::late_isr_change(drill).await,
         Situation::SlowReassignment => controller::slow_reassignment(drill).await,
         Situation::Handover => handover::run(drill).await,
+        Situation::Balancing => balancing::run(drill).await,
         Situation::HeldCore => held_core::run(drill).await,
         _ => unreachable!("{situation:?} is no drill"),
     }

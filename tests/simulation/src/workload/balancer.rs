@@ -15,14 +15,14 @@ use corelog::ring::sim::Crash;
 use std::rc::Rc;
 
 const RATE: &str = "corelog.balancer.bytes.per.second";
-const UNLIMITED: &str = "1000000000";
+pub const UNLIMITED: &str = "1000000000";
 
 fn view(cluster: &Cluster) -> View {
     View::of_image(cluster.metadata().image())
 }
 
 /// Sets the mode, and replaces all earlier requests. At most one broker drains, so that topics can still be created.
-async fn request(client: &mut Client, mode: BalancerMode, wanted: Option<Marker>, rate: &str) {
+pub async fn request(client: &mut Client, mode: BalancerMode, wanted: Option<Marker>, rate: &str) {
     let drains = client.cluster.brokers().iter().map(|node| Marker::Drain { broker: node.id.0, successor: None });
     let keys = drains.chain([Marker::Rebalance]).map(|it| (it.key(), if Some(it) == wanted { VALUE } else { "" }));
     let keys = Vec::from_iter(keys);
@@ -44,7 +44,7 @@ pub async fn operate(cluster: Rc<Cluster>) {
 }
 
 /// Returns once no marker is left, and so no move and no throttle.
-async fn turn_off(client: &mut Client) {
+pub async fn turn_off(client: &mut Client) {
     loop {
         request(client, BalancerMode::Off, None, UNLIMITED).await;
         pause(500..600).await;
