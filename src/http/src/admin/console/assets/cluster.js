@@ -95,7 +95,7 @@ export function balancer() {
   ] });
   function show({ mode, state, total, bytes_left: left, seconds_left: seconds, draining, drained, moves, obstacles }) {
     const summary = state
-      ? tiles(['Mode', mode], ['State', state], ['Moves', count(total)], ['To copy', bytes(left)], ['Minutes left', count(Math.ceil(seconds / 60))])
+      ? tiles(['Mode', mode], ['State', state], ['Moves', count(total)], ['To copy', bytes(left)], ['Minutes left', seconds ? count(Math.ceil(seconds / 60)) : '–'])
       : notice("Only corelog's controllers in a cluster have a balancer.", 'muted');
     patch(top, summary,
       ...draining.map((id) => notice(`Broker ${id} is draining.`, 'muted')),
