@@ -142,7 +142,7 @@ class Writer:
 def moves(cluster: Cluster) -> Figures:
     """Each partition moves away from its leader, then has a preferred election. A write that takes 5 s counts as refused."""
     lost, refused = 0, 0
-    for acks, (min_isr, replicas) in itertools.product((1, -1), itertools.combinations_with_replacement((1, 2, 3), 2)):
+    for acks, min_isr, replicas in itertools.product((1, -1), (1, 2, 3), (1, 2, 3)):
         topic = f"moves-{acks}-{replicas}-{min_isr}"
         cluster.create_topic(topic, [[1, 2, 3][:replicas]], min_insync_replicas=min_isr)
         writer, target = Writer(cluster, topic, acks, timeout_ms=5000), [4, 2, 3][:replicas]
