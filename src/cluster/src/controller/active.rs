@@ -1,13 +1,14 @@
 //! The state of the quorum's leader that is not in the log: broker sessions, unclean recovery and the times of
 //! periodic tasks.
 
-use super::DifferingLogs;
+use super::AvoidedLeaders;
 use super::brokers::{crashes::CrashDetector, reachability::Reachability, registration, sessions::Sessions};
 use super::draft::Draft;
 use super::partitions::{elections, handover};
 use super::recovery::{Recovery, Timeouts};
 use super::{ControllerConfig, Decision, LocalNode, QuorumView, Refusal, delegation_tokens, features};
 use corelog_base::{BrokerId, ErrorCode, Instant, Now};
+use corelog_config::failover::SESSION_WAIT_MIN;
 use corelog_metadata::features::{ELR_VERSION, METADATA_VERSION_DEFAULT, METADATA_VERSION_TRANSACTIONS};
 use corelog_metadata::image::METADATA_VERSION;
 use corelog_metadata::{MetadataImage, MetadataRecord};
@@ -29,7 +30,7 @@ pub struct ActiveController {
     /// The server tells it of the brokers' connections.
     pub crashes: CrashDetector,
     pub reachability: Reachability,
-    pub differing_logs: DifferingLogs,
+    pub avoided_leaders: AvoidedLeaders,
     recovery: Recovery,
     last_tick: Instant,
     preferred_election: Periodic,
@@ -61,7 +62,7 @@ impl ActiveController {
             sessions: Sessions::new(image, config.session_timeout, now.mono),
             crashes: CrashDetector::default(),
             reachability: Reachability::default(),
-            differing_logs: DifferingLogs::default(),
+            avoided_leaders: AvoidedLeaders::default(),
             recovery: Recovery::default(),
             last_tick: now.mono,
             preferred_election: periodic(config.preferred_election_interval),
@@ -78,7 +79,7 @@ impl ActiveController {
     pub fn tick(&mut self, image: &MetadataImage, now: Now) -> Vec<MetadataRecord> {
         let gap = now.mono.since(std::mem::replace(&mut self.last_tick, now.mono));
         self.sessions.extend(gap.saturating_sub(TICK_GAP_MAX), now.mono);
-        let mut draft = Draft::new(image, self.config.node).avoiding(&self.differing_logs);
+        let mut draft = Draft::new(image, self.config.node).avoiding(&self.avoided_leaders);
         self.sessions.expire(&mut draft, now.mono);
         if gap > STALL_MIN {
             self.crashes.restart_waits();
@@ -119,7 +120,7 @@ impl ActiveController {
         let (expected, given) = (&self.config.cluster_id, &*request.cluster_id);
         let existing = image.broker(BrokerId(request.broker_id));
         let other = existing.filter(|broker| broker.incarnation_id != request.incarnation_id);
-        let mut draft = Draft::new(image, self.config.node).avoiding(&self.differing_logs);
+        let mut draft = Draft::new(image, self.config.node).avoiding(&self.avoided_leaders);
         let response = if given != expected {
             let text = format!("Expected cluster ID {expected}, but got cluster ID {given:?}");
             Err(Refusal::new(ErrorCode::InconsistentClusterId, text))
@@ -140,13 +141,13 @@ impl ActiveController {
         request: &BrokerHeartbeatRequest,
         now: Now,
     ) -> Decision<Result<BrokerHeartbeatResponse, ErrorCode>> {
-        let mut draft = Draft::new(image, self.config.node).avoiding(&self.differing_logs);
+        let mut draft = Draft::new(image, self.config.node).avoiding(&self.avoided_leaders);
         let mut response = self.sessions.heartbeat(&mut draft, request, now.mono);
         if let Ok(response) = &mut response {
             let broker = BrokerId(request.broker_id);
             self.reachability.heartbeat(draft.image(), request);
-            self.differing_logs.unreachable = self.reachability.unreachable(draft.image());
-            self.differing_logs.take_report(&mut draft, request);
+            self.avoided_leaders.unreachable = self.reachability.unreachable(draft.image());
+            self.avoided_leaders.take_report(&mut draft, request);
             self.recovery.follow(draft.image(), now.mono);
             self.recovery.take_answers(broker, request.broker_epoch, &request.log_ends);
             self.recover(&mut draft, now.mono);
@@ -159,8 +160,10 @@ impl ActiveController {
     }
 
     fn recover(&mut self, draft: &mut Draft, now: Instant) {
-        let timeouts =
-            Timeouts { recovery: self.config.unclean_recovery_timeout, unreadable: self.config.session_timeout };
+        let timeouts = Timeouts {
+            recovery: self.config.unclean_recovery_timeout,
+            unreadable: self.config.session_timeout.max(SESSION_WAIT_MIN),
+        };
         self.recovery.follow(draft.image(), now);
         self.recovery.elect(draft, &self.sessions, timeouts, now);
     }
@@ -174,7 +177,7 @@ impl ActiveController {
     ) -> Decision<ElectLeadersResponse> {
         self.recovery.follow(image, now.mono);
         let best_log = |id| self.recovery.best_live(id, &self.sessions, now.mono);
-        elections::elect_leaders_by_logs(image, request, self.config.node, &best_log, &self.differing_logs)
+        elections::elect_leaders_by_logs(image, request, self.config.node, &best_log, &self.avoided_leaders)
     }
 
     /// True while a live broker has not reported all its logs of partitions without a leader.

@@ -1,6 +1,6 @@
 //! A decision in several steps, each of which sees the effect of the earlier ones.
 
-use super::DifferingLogs;
+use super::AvoidedLeaders;
 use super::{Decision, LocalNode};
 use corelog_base::Offset;
 use corelog_metadata::{MetadataImage, MetadataRecord};
@@ -8,19 +8,19 @@ use corelog_metadata::{MetadataImage, MetadataRecord};
 /// Records that are not appended yet, and the image they lead to.
 pub struct Draft {
     pub node: LocalNode,
-    pub differing_logs: DifferingLogs,
+    pub avoided_leaders: AvoidedLeaders,
     image: MetadataImage,
     records: Vec<MetadataRecord>,
 }
 
 impl Draft {
     pub fn new(image: &MetadataImage, node: LocalNode) -> Self {
-        Self { node, differing_logs: DifferingLogs::default(), image: image.clone(), records: Vec::new() }
+        Self { node, avoided_leaders: AvoidedLeaders::default(), image: image.clone(), records: Vec::new() }
     }
 
     /// Elections prefer other replicas than these.
-    pub fn avoiding(self, logs: &DifferingLogs) -> Self {
-        Self { differing_logs: logs.clone(), ..self }
+    pub fn avoiding(self, replicas: &AvoidedLeaders) -> Self {
+        Self { avoided_leaders: replicas.clone(), ..self }
     }
 
     pub fn image(&self) -> &MetadataImage {

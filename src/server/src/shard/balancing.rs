@@ -6,6 +6,7 @@ use corelog_base::local::Event;
 use corelog_base::{BrokerId, ErrorCode, Instant};
 use corelog_cluster::balancer::{Balancer, BalancerStatus, Marker, Markers, Report, Reports, State, Step};
 use corelog_cluster::controller::{Decision, LocalNode, Mode, apply_balancer_changes};
+use corelog_config::failover::SESSION_WAIT_MIN;
 use corelog_config::{BalancerConfig, BalancerMode, LiveSettings};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::messages::extended::broker_heartbeat_request::LogDirLoad;
@@ -96,7 +97,7 @@ impl Balancing {
             let is_busy =
                 !changes.is_empty() || *status.state == *State::Moving.name() || markers.has(&Marker::Rebalance);
             let applied = shard.control.decide(|active, latest, _| {
-                apply_balancer_changes(latest, &image, changes, node, &active.differing_logs)
+                apply_balancer_changes(latest, &image, changes, node, &active.avoided_leaders)
             });
             if applied.await? {
                 self.publish(status);
@@ -112,7 +113,8 @@ impl Balancing {
     async fn await_first_reports(&self, shard: &Shard, image: &MetadataImage, config: &BalancerConfig) {
         self.status.replace(Arc::new(State::Starting.status(config)));
         self.received.take();
-        let deadline = clock::mono().plus_ms(shard.shared.config.settings.number("broker.session.timeout.ms"));
+        let (now, session_ms) = (clock::mono(), shard.shared.config.settings.number("broker.session.timeout.ms"));
+        let deadline = now.plus_ms(session_ms).max(now.plus(SESSION_WAIT_MIN));
         let is_missing =
             || image.live_brokers().any(|it| it.reports_log_ends() && !self.received.borrow().contains_key(&it.id));
         while is_missing() && clock::mono() < deadline {

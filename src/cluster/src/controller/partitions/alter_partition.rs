@@ -3,7 +3,7 @@
 use super::handover::hands_over;
 use super::{contains_all, to_wire};
 use crate::controller::draft::Draft;
-use crate::controller::{Decision, DifferingLogs, LocalNode, check_broker_epoch, find_partition};
+use crate::controller::{AvoidedLeaders, Decision, LocalNode, check_broker_epoch, find_partition};
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, TopicIdPartition};
 use corelog_metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration};
 use corelog_protocol::messages::alter_partition_request::{AlterPartitionRequest, PartitionData as Proposal};
@@ -35,12 +35,12 @@ pub fn alter_partition(
     image: &MetadataImage,
     request: &AlterPartitionRequest,
     node: LocalNode,
-    differing_logs: &DifferingLogs,
+    avoided_leaders: &AvoidedLeaders,
 ) -> Decision<Result<AlterPartitionResponse, ErrorCode>> {
     if let Err(error) = check_broker_epoch(image, request.broker_id, request.broker_epoch) {
         return Decision::unchanged(Err(error));
     }
-    let mut draft = Draft::new(image, node).avoiding(differing_logs);
+    let mut draft = Draft::new(image, node).avoiding(avoided_leaders);
     let mut response = AlterPartitionResponse::default();
     for topic in &request.topics {
         let results = topic.partitions.iter().map(|proposal| {

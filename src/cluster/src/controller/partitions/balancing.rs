@@ -4,7 +4,7 @@ use super::change::Election;
 use super::reassignment::alter;
 use crate::balancer::markers::THROTTLED_REPLICAS;
 use crate::balancer::{Broker, Changes, Move, Partition, PlannedMove};
-use crate::controller::DifferingLogs;
+use crate::controller::AvoidedLeaders;
 use crate::controller::draft::Draft;
 use crate::controller::{Decision, LocalNode};
 use corelog_base::{BrokerId, TopicIdPartition, TopicPartition};
@@ -18,12 +18,12 @@ pub fn apply_balancer_changes(
     seen: &MetadataImage,
     mut changes: Changes,
     node: LocalNode,
-    differing_logs: &DifferingLogs,
+    avoided_leaders: &AvoidedLeaders,
 ) -> Decision<bool> {
     if image.broker_configs(node.id) != seen.broker_configs(node.id) {
         return Decision::unchanged(false);
     }
-    let mut draft = Draft::new(image, node).avoiding(differing_logs);
+    let mut draft = Draft::new(image, node).avoiding(avoided_leaders);
     changes
         .started
         .retain(|planned| may_start(image, planned) && reassign(&mut draft, &planned.what, Some(&planned.after)));

@@ -175,7 +175,7 @@ impl PartitionChange<'_> {
         let leader = self.current.leader;
         let may_be_replaced = self.prefers_first_replica()
             || self.target.removing_replicas.contains(&leader)
-            || self.draft.differing_logs.contains(leader, id);
+            || self.draft.avoided_leaders.contains(leader, id);
         if !may_be_replaced || self.is_leader_ready || !hands_over(self.draft.image(), leader) {
             return false;
         }
@@ -199,7 +199,7 @@ impl PartitionChange<'_> {
         let awaited = if adding.len() < removing.len() { &replicas } else { adding };
         let lacks_successor = target.isr.contains(&target.leader)
             && removing.contains(&target.leader)
-            && isr.iter().all(|id| self.draft.differing_logs.unreachable.contains(id));
+            && isr.iter().all(|id| self.draft.avoided_leaders.unreachable.contains(id));
         if !isr.is_empty() && contains_all(&isr, awaited) && !lacks_successor {
             (target.isr, target.replicas) = (isr, replicas);
             target.adding_replicas.clear();
@@ -269,7 +269,7 @@ impl PartitionChange<'_> {
         let is_marked = self.current.leader == BrokerId::NONE && target.recovery == LeaderRecoveryState::Recovering;
         let is_in_doubt = |id: &BrokerId| is_marked && target.isr.contains(id) && self.reports_log_end(*id);
         let able = candidates.copied().filter(|id| complete.contains(id) && self.can_lead(*id) && !is_in_doubt(id));
-        let avoided = &self.draft.differing_logs;
+        let avoided = &self.draft.avoided_leaders;
         let is_planned = able.clone().any(|id| id == self.current.leader);
         let is_unreachable = |id: &BrokerId| *id != self.current.leader && avoided.unreachable.contains(id);
         able.filter(|id| !(is_planned && is_unreachable(id)))

@@ -1,7 +1,7 @@
 //! Preferred and unclean elections, on request (ElectLeaders) and periodic.
 
 use super::change::Election;
-use crate::controller::DifferingLogs;
+use crate::controller::AvoidedLeaders;
 use crate::controller::draft::Draft;
 use crate::controller::{Decision, LocalNode, RECORDS_PER_REQUEST_MAX, Refusal};
 use corelog_base::{BrokerId, ErrorCode, TopicIdPartition};
@@ -20,7 +20,7 @@ pub fn elect_leaders(
     request: &ElectLeadersRequest,
     node: LocalNode,
 ) -> Decision<ElectLeadersResponse> {
-    elect_leaders_by_logs(image, request, node, &|_| None, &DifferingLogs::default())
+    elect_leaders_by_logs(image, request, node, &|_| None, &AvoidedLeaders::default())
 }
 
 /// Which live replica of a partition has the best log, if that is known.
@@ -32,7 +32,7 @@ pub fn elect_leaders_by_logs(
     request: &ElectLeadersRequest,
     node: LocalNode,
     best_log: BestLog<'_>,
-    differing_logs: &DifferingLogs,
+    avoided_leaders: &AvoidedLeaders,
 ) -> Decision<ElectLeadersResponse> {
     // Nothing asked for is nothing wrong, whatever the type.
     if request.topic_partitions.as_ref().is_some_and(Vec::is_empty) {
@@ -46,7 +46,7 @@ pub fn elect_leaders_by_logs(
             return refused(request, &Refusal::new(ErrorCode::InvalidRequest, text));
         }
     };
-    let mut draft = Draft::new(image, node).avoiding(differing_logs);
+    let mut draft = Draft::new(image, node).avoiding(avoided_leaders);
     let mut elect =
         |topic: &str, index: i32| result(index, elect_leader(&mut draft, topic, index, election, best_log).err());
     let results = match &request.topic_partitions {

@@ -29,7 +29,7 @@ impl Draft {
 
 /// Asks the leaders again that have not answered, and those whose request a snapshot has dropped.
 pub fn repeat_requests(draft: &mut Draft) {
-    if draft.image().imbalanced_partition_count() == 0 && draft.differing_logs.is_empty() {
+    if draft.image().imbalanced_partition_count() == 0 && !draft.avoided_leaders.has_logs() {
         return;
     }
     let before = draft.image().clone();

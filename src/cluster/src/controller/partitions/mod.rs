@@ -1,9 +1,9 @@
 //! Leaders, in-sync replicas and assignments of existing partitions. Every change goes through [`change`].
 
 pub mod alter_partition;
+pub mod avoided_leaders;
 pub mod balancing;
 pub mod change;
-pub mod differing_logs;
 pub mod directories;
 pub mod elections;
 pub mod handover;

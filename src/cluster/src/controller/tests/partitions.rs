@@ -25,8 +25,8 @@ impl Cluster {
         let topics = vec![TopicData { topic_id: self.topic_id(), partitions: vec![proposal], ..Default::default() }];
         let broker_id = self.partition().leader.0;
         let request = AlterPartitionRequest { broker_id, broker_epoch: self.epoch(broker_id), topics };
-        let differing_logs = self.controller.differing_logs.clone();
-        let response = self.change(|image, node| alter_partition(image, &request, node, &differing_logs)).unwrap();
+        let avoided_leaders = self.controller.avoided_leaders.clone();
+        let response = self.change(|image, node| alter_partition(image, &request, node, &avoided_leaders)).unwrap();
         ErrorCode::from_wire(response.topics[0].partitions[0].error_code)
     }
 

@@ -10,7 +10,7 @@ pub async fn handle(ctx: &RequestContext, request: AlterPartitionRequest) -> Res
     let decided = ctx
         .shard
         .control
-        .decide(|active, image, _| alter_partition(image, &request, node, &active.differing_logs))
+        .decide(|active, image, _| alter_partition(image, &request, node, &active.avoided_leaders))
         .await;
     Ok(decided
         .unwrap_or_else(Err)

@@ -10,6 +10,7 @@ use crate::shard::{SharedServices, local_controller_facts};
 use corelog_base::Instant;
 use corelog_cluster::peer::{ActiveController, Cause, Node, PeerError, Pool, before};
 use corelog_config::MemberConfig;
+use corelog_config::failover::SESSION_WAIT_MIN;
 use corelog_protocol::Request;
 use corelog_protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use corelog_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
@@ -107,7 +108,8 @@ impl Keeper {
             self.blockage.is_first_core_stalled.store(false, Relaxed);
             match command {
                 Command::Register(request, reply) => {
-                    let timeout = request_timeout(&self.config).min(self.config.registration_timeout);
+                    let timeout =
+                        request_timeout(&self.config).max(SESSION_WAIT_MIN / 2).min(self.config.registration_timeout);
                     drop(reply.send(self.send(&*request, timeout).await));
                 }
                 Command::Heartbeat(request, reply) => drop(reply.send(self.heartbeat(*request, &mut last).await)),

@@ -1,5 +1,4 @@
-//! Replicas of compacted partitions that may have deleted keys, as their brokers report in each heartbeat. They lead only if no other
-//! complete replica can.
+//! Replicas that lead only if no other complete replica can. Brokers report them in each heartbeat.
 
 use crate::controller::draft::Draft;
 use corelog_base::{BrokerId, TopicIdPartition};
@@ -9,15 +8,16 @@ use std::sync::Arc;
 
 /// Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct DifferingLogs {
+pub struct AvoidedLeaders {
+    /// The logs that may have deleted keys, or are damaged.
     logs: BTreeMap<BrokerId, Arc<BTreeSet<TopicIdPartition>>>,
-    /// Elections also avoid the brokers that their peers cannot connect to.
+    /// The brokers that their peers cannot connect to.
     pub(crate) unreachable: BTreeSet<BrokerId>,
 }
 
-impl DifferingLogs {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.logs.is_empty()
+impl AvoidedLeaders {
+    pub(crate) fn has_logs(&self) -> bool {
+        !self.logs.is_empty()
     }
 
     pub(crate) fn contains(&self, broker: BrokerId, id: &TopicIdPartition) -> bool {
@@ -37,7 +37,7 @@ impl DifferingLogs {
         } else {
             self.logs.insert(broker, logs.clone());
         }
-        draft.differing_logs = self.clone();
+        draft.avoided_leaders = self.clone();
         for id in logs.iter() {
             if draft.image().partition(id).is_some_and(|it| it.leader == broker && it.isr.len() > 1) {
                 draft.change_partition(*id, |_| {});
