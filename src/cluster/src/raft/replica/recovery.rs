@@ -5,9 +5,11 @@
 use super::outbox::Channel;
 use super::{Action, Fetch, LogPosition, Replica, ReplicaKey, Request, Response};
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
-use corelog_config::failover::METADATA_WAIT_MIN;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+/// The default fetch timeout. A shorter one does not make the other voters start any sooner.
+const LEADER_WAIT_MIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct Recovery {
@@ -94,7 +96,7 @@ impl Replica {
             return self.failed_fetches >= servers && (self.election.epoch.0 == 0 || has_stood);
         }
         // Long enough for other voters to elect a leader, which this replica then follows.
-        let wait = self.config.fetch_timeout.max(METADATA_WAIT_MIN) + self.config.election_timeout * 4;
+        let wait = self.config.fetch_timeout.max(LEADER_WAIT_MIN) + self.config.election_timeout * 4;
         self.timer.is_due(recovery.started_at.plus(wait)) && self.failed_fetches >= servers
     }
 
