@@ -155,7 +155,7 @@ def test_the_page_on_one_machine(network):
     tool(network, "topics", "--create --topic a --partitions 4", server="localhost:9092")
     # The machine's own disk may be nearly full.
     tool(network, "configs", "--alter --entity-type brokers --entity-default --add-config corelog.balancer.disk.max.percent=100", server="localhost:9092")
-    assert re.search("Mode: +auto", shell("corelog balancer status --dir cluster").out)
+    assert re.search("Mode: +off", shell("corelog balancer status --dir cluster").out)
     steps = shell("corelog cluster-setup add-node localhost --roles broker,controller").out
     follow(network, steps.replace("2>&1 &", "2>&1 & echo $! >pid"))
     assert re.search(r"^4\s+\d -> 3\s", shell(re.search("`(corelog node add .*)`", steps)[1]).out, re.MULTILINE)

@@ -49,7 +49,7 @@ pub struct Cluster {
     pub metrics_token: Option<String>,
     /// The nodes run from their folders in the setup directory.
     pub is_in_place: bool,
-    /// The controller balances by itself. Clusters of earlier releases do not, and neither do their new nodes.
+    /// The controller balances by itself. Release e73e3650 set that, and its clusters keep it for their new nodes.
     pub balances: bool,
     /// False for clusters of earlier releases: a new node needs the timeouts that the others have.
     pub has_short_timeouts: bool,
@@ -87,7 +87,7 @@ impl Cluster {
             replicas: nodes.iter().filter(|node| node.is_broker()).count().min(3),
             metrics_token: given.remote_metrics.then_some(metrics_token),
             is_in_place,
-            balances: true,
+            balances: false,
             has_short_timeouts: true,
             removed_id_max: 0,
             config_dir: config_dir.strip_suffix('/').unwrap_or(&config_dir).to_owned(),

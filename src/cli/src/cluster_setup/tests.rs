@@ -321,12 +321,15 @@ fn a_removed_node_leaves_all_files_and_its_id_is_not_used_again() {
 }
 
 #[test]
-fn only_new_clusters_balance_by_themselves() {
+fn only_clusters_that_were_set_up_so_balance_by_themselves() {
     let setup = Setup::created("one");
     let saved = &setup.files()[&setup.path(SETUP)];
-    std::fs::write(setup.path(SETUP), saved.replace("balances=true\nremoved.id.max=0\n", "")).unwrap();
+    std::fs::write(setup.path(SETUP), saved.replace("balances=false\nremoved.id.max=0\n", "")).unwrap();
     setup.run("add-node two --roles controller").unwrap();
-    assert_eq!(setup.of_nodes("corelog.balancer.mode"), ["auto", ""]);
+    let saved = &setup.files()[&setup.path(SETUP)];
+    std::fs::write(setup.path(SETUP), saved.replace("balances=false", "balances=true")).unwrap();
+    setup.run("add-node three --roles controller").unwrap();
+    assert_eq!(setup.of_nodes("corelog.balancer.mode"), ["", "", "auto"]);
 }
 
 #[test]
