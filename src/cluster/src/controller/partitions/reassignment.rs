@@ -2,7 +2,7 @@
 
 use super::change::Election;
 use super::handover::hands_over;
-use super::{contains_all, without};
+use super::without;
 use crate::controller::draft::Draft;
 use crate::controller::topics::placement::check_manual_assignment;
 use crate::controller::{Decision, LocalNode, Mode, RECORDS_PER_REQUEST_MAX, Refusal};
@@ -96,9 +96,9 @@ fn cancel(draft: &mut Draft, name: &str, id: TopicIdPartition, current: &Partiti
     }
     let replicas = without(&current.replicas, &current.adding_replicas);
     let mut isr = without(&current.isr, &current.adding_replicas);
-    // A move back ends with a handover. With an old replica out of sync it might never end.
+    // A move back ends with a handover. It also keeps the complete new replica until all old ones are in sync.
     let removes_leader = current.adding_replicas.contains(&current.leader);
-    if removes_leader && hands_over(draft.image(), current.leader) && contains_all(&isr, &replicas) {
+    if removes_leader && hands_over(draft.image(), current.leader) && !isr.is_empty() {
         start(draft, id, current, &replicas);
         return Ok(());
     }

@@ -67,7 +67,10 @@ fn a_cancellation_removes_a_leading_new_replica_after_its_answer() {
     cluster.propose(&[2, 3, 1], |_| {});
     let request = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
     cluster.decide(|it, image, now| it.elect_leaders(image, &request, now));
+    cluster.propose(&[2, 1], |_| {});
     cluster.reassign(None);
+    assert_eq!(cluster.partition().replicas, [2, 3, 1].map(BrokerId));
+    cluster.propose(&[2, 3, 1], |_| {});
     assert_eq!(leader_and_request(&cluster), (1, true));
     assert_eq!(cluster.propose(&[2, 3, 1], |_| {}), ErrorCode::NewLeaderElected);
     assert_eq!((&*cluster.state(), cluster.partition().is_reassigning()), ("2 [2, 3] []", false));
