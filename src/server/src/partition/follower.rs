@@ -59,6 +59,11 @@ impl Partition {
         replica.required_offset(state.log.end_offset(), leader.map(|it| it.high_watermark), clock::mono())
     }
 
+    /// True if `next` lacks one of the current replicas.
+    pub fn loses_replica(&self, next: &PartitionRegistration) -> bool {
+        self.state.borrow().registration().is_some_and(|it| it.replicas.iter().any(|id| !next.replicas.contains(id)))
+    }
+
     /// Where the next fetched records belong, also while earlier ones are being written.
     pub fn end_position(&self) -> Option<FetchPosition> {
         let state = self.state.borrow();

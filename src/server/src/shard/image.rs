@@ -2,6 +2,7 @@
 
 use super::coordination::transactions::transaction_version;
 use super::maintenance::cleaner::wake_cleaner;
+use super::maintenance::flush::flush;
 use super::opening::open_logs;
 use super::security::quotas::take_quotas;
 use super::settings::flushes_transactions;
@@ -41,7 +42,13 @@ impl Shard {
             match self.partition(&id) {
                 // It is deleted below. With the new leader epoch, its fetches could count for a later assignment.
                 Some(partition) if !is_replica && partition.follows().is_some() => {}
-                Some(partition) => self.replication.apply_registration(self, &partition, registration),
+                Some(partition) => {
+                    // The removed replica may have been the only one with the last records on its disk.
+                    if is_replica && partition.loses_replica(&registration) {
+                        runtime::spawn_background(flush(self.clone(), partition.clone())).detach();
+                    }
+                    self.replication.apply_registration(self, &partition, registration);
+                }
                 None if !is_replica || (self.is_member() && self.replicas.is_offline(&id)) => {}
                 None => gained.push((id, name, registration)),
             }

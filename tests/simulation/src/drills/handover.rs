@@ -38,7 +38,22 @@ pub(super) async fn run(drill: &Drill) {
         }
     }
     drop(producers);
-    move_before_power_cut(drill, &acknowledged).await;
+    match pick(&[true, false]) {
+        true => move_before_power_cut(drill, &acknowledged).await,
+        false => shrink_before_power_cut(drill, &acknowledged).await,
+    }
+}
+
+/// An old replica is the only copy when it loses power.
+async fn shrink_before_power_cut(drill: &Drill, acknowledged: &Acknowledged) {
+    drill.wait_until_in_sync().await;
+    pause(2500..3000).await;
+    let replicas = drill.state().expect("the topic").replicas;
+    let Some(kept) = drill.cluster.brokers().iter().find(|node| replicas.get(1) == Some(&node.id)) else { return };
+    reassign(drill, &[kept]).await;
+    pause(2500..3000).await;
+    drill.restart(kept, Some(Crash::PowerCut)).await;
+    check_kept(kept, acknowledged);
 }
 
 /// The new replica is the only copy when it loses power.
