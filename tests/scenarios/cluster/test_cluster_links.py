@@ -116,3 +116,16 @@ def test_a_broker_behind_a_rejecting_firewall_and_a_resetting_proxy_is_not_fence
     links[4].reset(reject=True)
     wait_for(lambda: 4 not in cluster.unfenced(), "broker 4 is fenced")
     assert (crash_verdicts(cluster), cluster.partitions("t")[0].leader) == (1, 1)
+
+
+def test_the_balancer_names_a_wrong_client_address_and_a_link_that_falls_silent(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], corelog_balancer_mode="auto", corelog_balancer_interval_ms=200)
+    links = behind_links(cluster)
+    for key in "listeners", "advertised.listeners":
+        cluster[3].properties[key] += f",OUTSIDE://127.0.0.1:{free_port()}"
+    cluster[3].properties["listener.security.protocol.map"] += ",OUTSIDE:PLAINTEXT"
+    cluster.start()
+    status = lambda: run([paths.CORELOG, "balancer", "status", "--bootstrap-server", cluster[1].address]).out
+    wait_for(lambda: "an address that it gives its clients" in status(), "broker 3 is doubted")
+    links[2].delay = 3600
+    wait_for(lambda: "brokers [1, 3] cannot reach it" in status(), "broker 2 is doubted")

@@ -76,8 +76,12 @@ impl Reports {
         });
         let mut view = View::of_image(image);
         let unmeasured = self.missing(image).map(|id| (id.0, Doubt::Unmeasured));
-        let doubt = |peers: Vec<i32>| if peers.is_empty() { Doubt::Unconfirmed } else { Doubt::Unreachable(peers) };
-        for (id, doubt) in unmeasured.chain(unreached.into_iter().map(|(id, peers)| (id, doubt(peers)))) {
+        let doubt = |id: i32, peers: Vec<i32>| match peers[..] {
+            [] => Doubt::Unconfirmed,
+            [only] if only == id => Doubt::ClientAddress,
+            _ => Doubt::Unreachable(peers),
+        };
+        for (id, doubt) in unmeasured.chain(unreached.into_iter().map(|(id, peers)| (id, doubt(id, peers)))) {
             view.brokers.entry(id).and_modify(|broker| broker.doubt = Some(doubt));
         }
         let name = |topic: &Uuid, index: i32| Some(TopicPartition::new(image.topic_by_id(topic)?.name.clone(), index));

@@ -48,6 +48,10 @@ pub enum Doubt {
         "brokers {0:?} cannot reach it at an address of its own. Check its advertised.listeners, certificate and firewall, or stop it"
     )]
     Unreachable(Vec<i32>),
+    #[error(
+        "unlike other brokers, it cannot reach an address that it gives its clients. Check its advertised.listeners"
+    )]
+    ClientAddress,
     #[error("it has not reported its disks yet. If that lasts, check whether one hangs")]
     Unmeasured,
     #[error("it does not answer this command. Check its advertised.listeners")]

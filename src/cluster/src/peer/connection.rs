@@ -88,6 +88,11 @@ impl Connection {
         Box::pin(self.with_link(timeout, async |link| link.version(api))).await
     }
 
+    /// Checks that the node still responds.
+    pub async fn probe(&mut self, timeout: Duration) -> Result<(), PeerError> {
+        self.with_link(timeout, async |link| link.probe().await.map(drop)).await
+    }
+
     /// The round-trip time to the node, if it is at least `threshold`.
     pub async fn round_trip_time(
         &mut self,

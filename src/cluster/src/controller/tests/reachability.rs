@@ -43,3 +43,14 @@ fn a_reassignment_keeps_the_leader_until_a_successor_is_reached() {
     cluster.pass(10, &[1, 2, 3, 4]);
     assert_eq!(cluster.partition().leader.0, 4);
 }
+
+#[test]
+fn a_client_address_is_doubted_only_if_another_broker_reaches_its_own() {
+    let mut cluster = Cluster::new(4, METADATA_VERSION_DEFAULT);
+    report(&mut cluster, 4, 4, false);
+    for (is_reached, doubted) in [(false, vec![]), (true, vec![(4, vec![4])])] {
+        report(&mut cluster, 1, 1, is_reached);
+        assert_eq!(Vec::from_iter(cluster.controller.reachability.unconfirmed(cluster.node.image())), doubted);
+        assert!(cluster.controller.avoided_leaders.unreachable.is_empty());
+    }
+}

@@ -6,7 +6,7 @@ use super::reachability::is_ambiguous;
 use crate::shard::cluster::{broker_connection, broker_node};
 use corelog_cluster::controller::crashes::{Incarnation, watched_by};
 use corelog_cluster::controller::reachability::probed_by;
-use corelog_cluster::peer::{Backoff, Cause, Node};
+use corelog_cluster::peer::{Backoff, Cause, Node, before};
 use corelog_protocol::ApiKey;
 use corelog_protocol::messages::extended::broker_heartbeat_request::{PeerContact, RefusingBroker};
 use corelog_ring::{clock, runtime};
@@ -19,6 +19,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A connection stays open when its packets are dropped.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// The kernel closes a dead process's port a little later than its connections.
 const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(5));
 /// A connection that has lasted so long resets the back-off.
@@ -140,7 +142,12 @@ async fn watch(member: &Member, Target { broker, node, is_ambiguous, detects_cra
             Ok(_) => {
                 let connected_at = clock::mono();
                 (was_connected, report) = (true, None);
-                connection.readable().await;
+                while before(clock::mono().plus(PROBE_INTERVAL), connection.readable()).await.is_none() {
+                    if connection.probe(CONNECT_TIMEOUT).await.is_err() {
+                        note(false);
+                        break;
+                    }
+                }
                 if clock::mono().since(connected_at) >= STABLE_AFTER {
                     backoff = RECONNECT_BACKOFF;
                 }

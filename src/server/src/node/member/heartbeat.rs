@@ -93,7 +93,11 @@ impl Sender {
                     cordoned_log_dirs: can_cordon.then(|| self.directory_ids(LogDir::is_cordoned)),
                     log_ends: self.member.log_ends.take_answers(),
                     refusing_brokers: self.member.crash_watch.refusing_brokers(),
-                    peers: self.member.crash_watch.peers(),
+                    peers: [
+                        Vec::from_iter(self.member.load.own_listeners.borrow().clone()),
+                        self.member.crash_watch.peers(),
+                    ]
+                    .concat(),
                     load: self.member.load.measured.take(),
                     differing_logs: self.differing_logs(),
                 };

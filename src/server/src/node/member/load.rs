@@ -1,13 +1,13 @@
 //! Measures this broker's logs and disks when the controller's balancer asks for them. A task of its own does that, so
 //! that a busy core or a stalled disk delays no heartbeat.
 
-use super::Member;
+use super::{Member, reachability};
 use crate::shard::{Shard, call_all};
 use corelog_base::local::Event;
 use corelog_cluster::balancer::REPORTED_LOGS_MAX;
-use corelog_protocol::messages::extended::broker_heartbeat_request::{LogDirLoad, LogLoad};
+use corelog_protocol::messages::extended::broker_heartbeat_request::{LogDirLoad, LogLoad, PeerContact};
 use corelog_ring::{fs, runtime};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
 use std::path::Path;
 use std::rc::Rc;
@@ -18,6 +18,8 @@ pub struct LoadReport {
     pub wanted: Event,
     /// For the next heartbeat.
     pub measured: Cell<Vec<LogDirLoad>>,
+    /// Whether this broker has reached the addresses that it gives its clients.
+    pub own_listeners: RefCell<Option<PeerContact>>,
 }
 
 struct MeasuredLog {
@@ -30,6 +32,10 @@ pub async fn run(member: Rc<Member>) {
     let shard = &member.shard;
     loop {
         member.load.wanted.listen().await;
+        let (broker_id, broker_epoch) = (shard.shared.identity.node_id.0, shard.cluster.broker_epoch());
+        let was_reached = member.load.own_listeners.borrow().as_ref().is_some_and(|it| it.is_reached);
+        let is_reached = was_reached || reachability::reaches_own_client_listeners(shard).await;
+        member.load.own_listeners.replace(Some(PeerContact { broker_id, broker_epoch, is_reached }));
         let held = shard.placement.locations.hold().await;
         let answers = call_all(shard, |owner| async move { logs_of(&owner) }).await;
         let by_core = Vec::from_iter(answers.into_iter().flatten());

@@ -4,14 +4,16 @@
 
 use crate::shard::Shard;
 use crate::shard::cluster::{broker_connection, broker_node};
-use corelog_cluster::peer::Node;
+use corelog_cluster::peer::{Node, before};
 use corelog_protocol::ApiKey;
-use corelog_ring::runtime;
+use corelog_ring::{clock, net, runtime};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// It delays a load report.
+const CLIENT_LISTENERS_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Runs until this broker has reached itself once.
@@ -46,6 +48,19 @@ pub async fn check(shard: Rc<Shard>) {
         tracing::warn!("this broker cannot reach {advertised}, from which other brokers replicate: {error}");
         runtime::sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// A broker has no credentials for these, so it only connects. Its peers do not try, as a firewall may keep them out.
+pub(super) async fn reaches_own_client_listeners(shard: &Shard) -> bool {
+    let (image, deadline) = (shard.image(), clock::mono().plus(CLIENT_LISTENERS_TIMEOUT));
+    let Some(own) = image.broker(shard.shared.identity.node_id) else { return false };
+    let inter_broker = own.endpoint(&shard.shared.config.listeners.inter_broker);
+    for endpoint in own.endpoints.iter().filter(|it| Some(*it) != inter_broker) {
+        if !matches!(before(deadline, net::connect(&endpoint.host, endpoint.port)).await, Some(Ok(_))) {
+            return false;
+        }
+    }
+    true
 }
 
 /// Whether a connection to `peer` could end at another broker, and so would prove nothing.
