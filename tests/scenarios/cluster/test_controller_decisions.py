@@ -85,6 +85,7 @@ class Controller:
     def heartbeat(self, broker, fields):
         response = self.ask_as(broker, HEARTBEAT, 2, CurrentMetadataOffset=1 << 40, **fields)
         response.pop("unknown tag 10001", None)  # corelog's controller offers crash detection
+        response.pop("unknown tag 10003", None)  # and asks whom the broker reaches
         return response
 
     def restart(self, broker):
