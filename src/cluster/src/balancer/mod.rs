@@ -203,6 +203,10 @@ impl Balancer {
         }
         let down = Vec::from_iter(self.outages.down().filter(|id| !drains.contains_key(id)));
         for &id in &down {
+            if view.brokers.get(&id).is_some_and(|it| it.doubt == Some(Doubt::SelfFenced)) {
+                obstacles.push(Obstacle::Doubted(id, Doubt::SelfFenced));
+                continue;
+            }
             let heal_after = config.heal_after.filter(|_| is_unasked).ok_or(Obstacle::Down(id));
             match heal_after.and_then(|time| self.outages.check_dead(view, id, &down, time, now)) {
                 Ok(()) => goals.dead.extend([id]),

@@ -69,19 +69,14 @@ impl Reports {
         image.live_brokers().filter(|it| it.hands_over() && !self.0.contains_key(&it.id)).map(|it| it.id)
     }
 
-    /// The cluster with its load. `unreached` has the brokers that their peers have not reached, with the peers that failed.
-    pub fn view(&mut self, image: &MetadataImage, unreached: BTreeMap<i32, Vec<i32>>) -> View {
+    /// The cluster with its load.
+    pub fn view(&mut self, image: &MetadataImage, doubts: BTreeMap<i32, Doubt>) -> View {
         self.0.retain(|id, it| {
             image.broker(*id).is_some_and(|broker| !broker.fenced && broker.epoch == it.last.broker_epoch)
         });
         let mut view = View::of_image(image);
         let unmeasured = self.missing(image).map(|id| (id.0, Doubt::Unmeasured));
-        let doubt = |id: i32, peers: Vec<i32>| match peers[..] {
-            [] => Doubt::Unconfirmed,
-            [only] if only == id => Doubt::ClientAddress,
-            _ => Doubt::Unreachable(peers),
-        };
-        for (id, doubt) in unmeasured.chain(unreached.into_iter().map(|(id, peers)| (id, doubt(id, peers)))) {
+        for (id, doubt) in unmeasured.chain(doubts) {
             view.brokers.entry(id).and_modify(|broker| broker.doubt = Some(doubt));
         }
         let name = |topic: &Uuid, index: i32| Some(TopicPartition::new(image.topic_by_id(topic)?.name.clone(), index));

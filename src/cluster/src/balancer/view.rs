@@ -52,6 +52,10 @@ pub enum Doubt {
         "unlike other brokers, it cannot reach an address that it gives its clients. Check its advertised.listeners"
     )]
     ClientAddress,
+    #[error(
+        "it had itself fenced, as for a full or stalled disk, so its replicas are not rebuilt. Run `corelog doctor` there, or `corelog node drain`"
+    )]
+    SelfFenced,
     #[error("it has not reported its disks yet. If that lasts, check whether one hangs")]
     Unmeasured,
     #[error("it does not answer this command. Check its advertised.listeners")]

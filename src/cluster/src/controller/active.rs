@@ -145,7 +145,8 @@ impl ActiveController {
         let mut response = self.sessions.heartbeat(&mut draft, request, now.mono);
         if let Ok(response) = &mut response {
             let broker = BrokerId(request.broker_id);
-            self.reachability.heartbeat(draft.image(), request);
+            let was_unfenced = image.broker(broker).is_some_and(|it| !it.fenced);
+            self.reachability.heartbeat(draft.image(), request, was_unfenced);
             self.avoided_leaders.unreachable = self.reachability.unreachable(draft.image());
             self.avoided_leaders.take_report(&mut draft, request);
             self.recovery.follow(draft.image(), now.mono);

@@ -62,9 +62,9 @@ impl Balancing {
         loop {
             let reconfigured = self.reconfigured.listen();
             let observed = shard.control.decide(|active, image, _| {
-                Decision::unchanged((Arc::new(image.clone()), active.reachability.unconfirmed(image)))
+                Decision::unchanged((Arc::new(image.clone()), active.reachability.doubts(image)))
             });
-            let (image, unconfirmed) = observed.await?;
+            let (image, doubts) = observed.await?;
             let (own, all) = image.broker_configs(node.id);
             let (config, markers) =
                 (LiveSettings::new(&shard.shared.config, &own, &all).balancer, Markers::of_image(&image));
@@ -88,7 +88,7 @@ impl Balancing {
             (step, state) = runtime::blocking_in_background(move || {
                 let (balancer, reports) = &mut *state;
                 received.into_iter().for_each(|(broker, report)| reports.add(broker, report));
-                (balancer.step(&reports.view(&seen, unconfirmed), &config, began), state)
+                (balancer.step(&reports.view(&seen, doubts), &config, began), state)
             })
             .await;
             self.wanted.borrow_mut().extend(state.1.missing(&image));

@@ -101,3 +101,12 @@ fn the_estimate_uses_the_targets_own_rate() {
     model.run(1);
     assert_eq!(model.status.seconds_left, 1001);
 }
+
+#[test]
+fn a_broker_that_had_itself_fenced_is_not_healed() {
+    let mut model = Model::new("----", 1).with_partitions(2, 2, 2);
+    let fenced = broker(&mut model, 2);
+    (fenced.is_up, fenced.doubt) = (false, Some(Doubt::SelfFenced));
+    assert_eq!(model.run(4 * HEAL_TICKS), 0);
+    model.expect(&Obstacle::Doubted(2, Doubt::SelfFenced));
+}

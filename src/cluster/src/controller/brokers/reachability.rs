@@ -1,6 +1,7 @@
 //! Which brokers the others can connect to. Heartbeats and fetches say nothing about a broker's advertised address.
 
 use super::crashes::Incarnation;
+use crate::balancer::Doubt;
 use corelog_base::BrokerId;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::messages::extended::BrokerHeartbeatRequest;
@@ -18,9 +19,13 @@ pub fn probed_by(image: &MetadataImage, witness: BrokerId) -> impl Iterator<Item
     later.chain(earlier).take(PROBED_BROKERS).map(|it| (it.id, it.epoch))
 }
 
-/// The latest report of each unfenced broker.
 #[derive(Debug, Default)]
-pub struct Reachability(BTreeMap<BrokerId, Vec<PeerContact>>);
+pub struct Reachability {
+    /// The latest of each unfenced broker.
+    reports: BTreeMap<BrokerId, Vec<PeerContact>>,
+    /// These were in service, and asked to be fenced without shutting down.
+    self_fenced: BTreeSet<BrokerId>,
+}
 
 #[derive(Default)]
 struct Witnesses {
@@ -36,9 +41,16 @@ impl Witnesses {
 }
 
 impl Reachability {
-    pub(crate) fn heartbeat(&mut self, image: &MetadataImage, request: &BrokerHeartbeatRequest) {
-        self.0.insert(BrokerId(request.broker_id), request.peers.iter().take(CONTACTS_MAX).cloned().collect());
-        self.0.retain(|id, _| image.broker(*id).is_some_and(|it| !it.fenced));
+    pub(crate) fn heartbeat(&mut self, image: &MetadataImage, request: &BrokerHeartbeatRequest, was_unfenced: bool) {
+        let id = BrokerId(request.broker_id);
+        if request.want_shut_down {
+            self.self_fenced.remove(&id);
+        } else if request.want_fence && was_unfenced {
+            self.self_fenced.insert(id);
+        }
+        self.self_fenced.retain(|id| image.broker(*id).is_some_and(|it| it.fenced));
+        self.reports.insert(id, request.peers.iter().take(CONTACTS_MAX).cloned().collect());
+        self.reports.retain(|id, _| image.broker(*id).is_some_and(|it| !it.fenced));
     }
 
     fn witnesses(&self, image: &MetadataImage) -> BTreeMap<BrokerId, Witnesses> {
@@ -46,7 +58,7 @@ impl Reachability {
             image.broker(BrokerId(it.broker_id)).is_some_and(|broker| broker.epoch == it.broker_epoch)
         };
         let mut all = BTreeMap::<_, Witnesses>::new();
-        for (witness, contacts) in &self.0 {
+        for (witness, contacts) in &self.reports {
             for contact in contacts.iter().filter(is_current).filter(|it| it.broker_id != witness.0) {
                 let witnesses = all.entry(BrokerId(contact.broker_id)).or_default();
                 match contact.is_reached {
@@ -65,20 +77,22 @@ impl Reachability {
 
     /// The brokers that cannot reach their own client listeners, although another can. Behind NAT none may be able to.
     fn with_wrong_client_address(&self) -> impl Iterator<Item = i32> {
-        let own = self.0.iter().filter_map(|(id, contacts)| contacts.iter().find(|it| it.broker_id == id.0));
+        let own = self.reports.iter().filter_map(|(id, contacts)| contacts.iter().find(|it| it.broker_id == id.0));
         let is_possible = own.clone().any(|it| it.is_reached);
         own.filter(move |it| is_possible && !it.is_reached).map(|it| it.broker_id)
     }
 
-    /// Both kinds, and the brokers on which a first report is due, each with the brokers that have failed to connect.
-    pub fn unconfirmed(&self, image: &MetadataImage) -> BTreeMap<i32, Vec<i32>> {
+    /// What the balancer has to know beyond the metadata.
+    pub fn doubts(&self, image: &MetadataImage) -> BTreeMap<i32, Doubt> {
         let mut all = self.witnesses(image);
         // Java brokers and older releases send no reports.
         for (id, _) in image.live_brokers().filter(|it| it.hands_over()).flat_map(|it| probed_by(image, it.id)) {
             all.entry(id).or_default();
         }
-        let mut unconfirmed = BTreeMap::from_iter(self.with_wrong_client_address().map(|id| (id, vec![id])));
-        unconfirmed.extend(all.into_iter().filter(|(_, it)| !it.have_reached()).map(|(id, it)| (id.0, it.failed)));
-        unconfirmed
+        let mut doubts = BTreeMap::from_iter(self.with_wrong_client_address().map(|id| (id, Doubt::ClientAddress)));
+        let doubt = |failed: Vec<i32>| if failed.is_empty() { Doubt::Unconfirmed } else { Doubt::Unreachable(failed) };
+        doubts.extend(all.into_iter().filter(|(_, it)| !it.have_reached()).map(|(id, it)| (id.0, doubt(it.failed))));
+        doubts.extend(self.self_fenced.iter().map(|id| (id.0, Doubt::SelfFenced)));
+        doubts
     }
 }

@@ -1,6 +1,7 @@
 //! A broker that its peers cannot reach leads only if no other can.
 
 use super::quorum::Cluster;
+use crate::balancer::Doubt;
 use corelog_metadata::features::METADATA_VERSION_DEFAULT;
 use corelog_protocol::messages::ElectLeadersRequest;
 use corelog_protocol::messages::extended::broker_heartbeat_request::PeerContact;
@@ -48,9 +49,19 @@ fn a_reassignment_keeps_the_leader_until_a_successor_is_reached() {
 fn a_client_address_is_doubted_only_if_another_broker_reaches_its_own() {
     let mut cluster = Cluster::new(4, METADATA_VERSION_DEFAULT);
     report(&mut cluster, 4, 4, false);
-    for (is_reached, doubted) in [(false, vec![]), (true, vec![(4, vec![4])])] {
+    for (is_reached, doubted) in [(false, vec![]), (true, vec![(4, Doubt::ClientAddress)])] {
         report(&mut cluster, 1, 1, is_reached);
-        assert_eq!(Vec::from_iter(cluster.controller.reachability.unconfirmed(cluster.node.image())), doubted);
+        assert_eq!(Vec::from_iter(cluster.controller.reachability.doubts(cluster.node.image())), doubted);
         assert!(cluster.controller.avoided_leaders.unreachable.is_empty());
+    }
+}
+
+#[test]
+fn a_broker_that_has_itself_fenced_is_told_from_one_that_shuts_down() {
+    let mut cluster = Cluster::new(4, METADATA_VERSION_DEFAULT);
+    cluster.beat(4, |it| (it.want_fence, it.want_shut_down) = (true, true));
+    for (want_fence, doubted) in [(true, vec![(3, Doubt::SelfFenced)]), (false, vec![])] {
+        cluster.beat(3, |it| it.want_fence = want_fence);
+        assert_eq!(Vec::from_iter(cluster.controller.reachability.doubts(cluster.node.image())), doubted);
     }
 }
