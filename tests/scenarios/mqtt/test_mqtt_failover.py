@@ -1,12 +1,14 @@
 """MQTT in single staged failures of a cluster, and in a rolling upgrade."""
 
 import os
+import re
 import threading
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import mqtt
+from harness import mqtt, wire
 from harness.cluster import CORELOG, wait_for
 from harness.console import ask
 from harness.mqtt import PUBACK, PUBREC, Client
@@ -87,6 +89,15 @@ def test_the_jobs_of_one_mqtt_topic_reach_the_only_worker_that_does_not_hang(clu
             done.add(worker.receive().payload)
 
 
+def take_offline(cluster, broker, topic):
+    """Reports its replica as lost, which replaces a leader without a handover."""
+    epoch = int(re.findall(r"registered with broker epoch (\d+)", broker.read_log())[-1])
+    topic_id = ask(cluster[2], 3, 12, Topics=[{"Name": topic}])["Topics"][0]["TopicId"]
+    lost = {"Id": uuid.UUID(int=2), "Topics": [{"TopicId": topic_id, "Partitions": [{"PartitionIndex": 0}]}]}
+    with wire.Connection(cluster.controllers[0].address) as controller:
+        assert controller.ask(73, 0, BrokerId=broker.id, BrokerEpoch=epoch, Directories=[lost])["ErrorCode"] == 0
+
+
 def test_a_former_leader_waits_until_it_can_read_the_unacknowledged_messages_of_a_session(cluster):
     filters = {"own": "moving/a", "shared": "$share/g/moving/a"}
     cluster.wait_for_isr("moving")
@@ -95,6 +106,7 @@ def test_a_former_leader_waits_until_it_can_read_the_unacknowledged_messages_of_
         client.publish("moving/first")
     cluster.has_metadata.clear()
     try:
+        take_offline(cluster, cluster[1], "moving")
         ask(cluster[2], 45, 0, TimeoutMs=30000, Topics=[{"Name": "moving", "Partitions": [{"PartitionIndex": 0, "Replicas": [2]}]}])
         sent = {}
         for name, topic_filter in filters.items():
