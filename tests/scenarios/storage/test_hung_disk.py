@@ -213,13 +213,19 @@ def test_a_compaction_that_hangs_is_named_and_other_disks_are_compacted_describe
     assert broker.process.wait(60) == 0
 
 
+def stop_device(disk):
+    """Its threads serve requests until one of them has taken the signal."""
+    disk.device.process.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, disk.device.process.pid, os.WSTOPPED)
+
+
 def test_a_stop_syncs_a_disk_that_was_hung_when_it_began(disk, make_broker, tmp_path):
     healthy = tmp_path / "healthy"
     broker = make_broker(log_dirs=f"{disk.path}/data,{healthy}", metadata_log_dir=healthy, **WATCHED)
     node, _, hung_topic = start_with_a_topic_on_each_disk(broker, healthy)
     assert node.produce(hung_topic, [VALUE]) == 0
     end = node.high_watermark(hung_topic)
-    disk.device.process.send_signal(signal.SIGSTOP)
+    stop_device(disk)
     try:
         broker.process.terminate()
         wait_for((healthy / ".kafka_cleanshutdown").exists, "the healthy directory is closed", 30)
@@ -321,7 +327,7 @@ def test_the_syncs_of_many_hung_directories_hold_up_none_of_a_healthy_disk(disk,
     for index in range(20):
         assert node.produce("timed", [b"first"], index) == 0
     subprocess.run(["sync", "--file-system", disk.path], check=True)
-    disk.device.process.send_signal(signal.SIGSTOP)
+    stop_device(disk)
     try:
         produce_briefly(node, "timed", partitions=range(20), value=b"hung")
         wait_for(lambda: health(node.broker).get("stalled_log_dirs") == hung, "the directories are named", 60)
@@ -359,7 +365,7 @@ def test_rolls_checkpoints_and_retention_go_on_beside_a_hung_disk(disk, make_bro
     topic, hung_topic = ("a", "b") if (healthy / "a-0").exists() else ("b", "a")
     assert (disk.path / f"data/{hung_topic}-0").exists()
     checkpoint = healthy / "log-start-offset-checkpoint"
-    disk.device.process.send_signal(signal.SIGSTOP)
+    stop_device(disk)
     try:
         # This gives the hung disk a checkpoint to write.
         delete_records(node, hung_topic, 1)
