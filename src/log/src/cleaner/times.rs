@@ -2,12 +2,10 @@
 
 use super::range::SegmentTimes;
 use crate::format::files::FileKind;
+use crate::format::scan::Scanner;
 use crate::reading::segment_time::{SegmentTime, indexed_time};
 use crate::removal::replace::ClosedSegment;
 use corelog_base::TimestampMs;
-use corelog_record::legacy::{LegacyEntry, is_legacy};
-use corelog_record::{BatchHeader, HEADER_LEN};
-use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
 use std::io;
 use std::path::Path;
@@ -28,12 +26,6 @@ impl SegmentTimes for FileTimes {
     }
 
     fn first(&self, segment: &ClosedSegment) -> io::Result<TimestampMs> {
-        let file = File::open(&FileKind::Log.path(&self.0, segment.base), OpenMode::Read)?;
-        let mut bytes = [0; HEADER_LEN];
-        file.read_at(&mut bytes, 0)?;
-        if is_legacy(&bytes) {
-            return Ok(LegacyEntry::parse_head(&bytes).map_or(TimestampMs::NONE, |entry| entry.timestamp));
-        }
-        Ok(BatchHeader::of(&bytes).map_or(TimestampMs::NONE, |header| header.max_timestamp()))
+        Scanner::open(&FileKind::Log.path(&self.0, segment.base), segment.size)?.first_timestamp()
     }
 }

@@ -1,7 +1,7 @@
 //! Going through a segment file from front to back, blocking: for recovery and for rebuilding state.
 
-use crate::segment::BatchMeta;
-use corelog_base::Offset;
+use crate::segment::{BatchMeta, Segment};
+use corelog_base::{Offset, TimestampMs};
 use corelog_record::header::{CRC_FROM, HEADER_LEN, MAGIC_AT, MAGIC_V2};
 use corelog_record::legacy::{LegacyEntry, is_legacy};
 use corelog_record::{BatchHeader, BatchView};
@@ -106,6 +106,28 @@ impl Scanner {
             last = Some(batch.meta.last);
         }
         Ok(last)
+    }
+
+    /// The largest timestamp of the next batch, if there is a sound one. Reads only its header.
+    pub(crate) fn first_timestamp(self) -> io::Result<TimestampMs> {
+        let mut scanner = self.without_read_ahead();
+        Ok(scanner.next()?.and_then(Result::ok).map_or(TimestampMs::NONE, |batch| batch.meta.max_timestamp))
+    }
+
+    /// Builds the indexes of `segment` in memory. `check` sees each batch, and the offset after the previous one.
+    /// `InvalidData` if it refuses one, or a header is damaged.
+    pub(crate) fn build_indexes(
+        mut self,
+        mut segment: Segment,
+        interval: u32,
+        mut check: impl FnMut(&Scanned<'_>, Offset) -> Result<(), Unsound>,
+    ) -> io::Result<Segment> {
+        while let Some(batch) = self.next()? {
+            let meta = batch.and_then(|batch| check(&batch, segment.written.next).map(|()| batch.meta));
+            segment.batch_written(&meta.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?, interval);
+        }
+        segment.finish_time_index();
+        Ok(segment)
     }
 
     /// The size of the batch at the position, if its head is sound and it ends within `left` bytes.

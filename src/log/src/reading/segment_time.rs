@@ -1,7 +1,7 @@
 //! A segment's largest timestamp. No checksum covers the time index, so it only says where to begin reading. Blocking.
 
 use crate::format::files::FileKind;
-use crate::format::index::{Entry, OffsetEntry, TimeEntry, floor_in};
+use crate::format::index::{Entry, OffsetEntry, TimeEntry, floor_in, last_entry};
 use crate::format::intact::IntactBatches;
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::file::{File, OpenMode};
@@ -61,8 +61,7 @@ impl SegmentTime {
 
 /// The last entry of the time index, if it can be read and has a timestamp.
 pub(crate) fn indexed_time(dir: &Path, base: Offset) -> Option<TimeEntry> {
-    let file = File::open(&FileKind::TimeIndex.path(dir, base), OpenMode::Read).ok()?;
-    let (last, mut bytes) = ((file.len().ok()? / TimeEntry::SIZE as u64).checked_sub(1)?, [0; TimeEntry::SIZE]);
-    file.read_at(&mut bytes, last * TimeEntry::SIZE as u64).ok()?;
-    Some(TimeEntry::parse(&bytes, base)).filter(|entry| entry.timestamp.0 >= 0)
+    let path = FileKind::TimeIndex.path(dir, base);
+    let entries = (fs::len(&path).ok()? / TimeEntry::SIZE as u64) as u32;
+    last_entry::<TimeEntry>(&path, entries, base).ok()?.filter(|entry| entry.timestamp.0 >= 0)
 }

@@ -3,7 +3,7 @@
 use crate::core::Log;
 use crate::format::epochs::Epochs;
 use crate::format::files::FileKind;
-use crate::format::scan::Scanner;
+use crate::format::scan::{Scanner, Unsound};
 use crate::format::snapshot;
 use crate::format::txn_index::{self, AbortedTxn};
 use crate::recovery::rebuild::replay_producers;
@@ -101,22 +101,23 @@ impl Log {
     }
 }
 
-/// What the batch headers of a segment say.
-struct Contents {
-    /// With its indexes in memory.
-    segment: Segment,
-    has_gap: bool,
-    has_markers: bool,
-}
-
 impl UploadSource {
     /// Builds all indexes from the batches: no checksum covers their files, and the other replicas delete theirs after the upload.
     /// Blocking.
     pub fn read(&self) -> io::Result<UploadFiles> {
         let path = FileKind::Log.path(&self.dir, self.base);
         let log = File::open(&path, OpenMode::Read)?;
-        let contents = self.scan(&log)?;
-        let (aborted, segment) = (self.aborted(&log, &contents)?, contents.segment);
+        let (mut has_gap, mut has_markers) = (false, false);
+        let (scanner, empty) =
+            (Scanner::new(log.clone(), 0, self.size.into(), false), Segment::new(self.start, TimestampMs::NONE));
+        let segment = scanner.build_indexes(empty, self.index_interval_bytes, |batch, next| {
+            has_gap |= batch.meta.base > next;
+            has_markers |= batch.header.is_some_and(|header| header.is_control());
+            let fits =
+                batch.meta.base >= next.max(self.base) && (batch.meta.base..self.next).contains(&batch.meta.last);
+            fits.then_some(()).ok_or(Unsound::OutOfOrder("a batch has a wrong base offset"))
+        })?;
+        let aborted = self.aborted(&log, has_markers, has_gap || segment.written.next < self.next)?;
         let replay =
             || self.with_earlier(|segments, snapshots| replay_producers(&self.dir, segments, snapshots, self.next));
         Ok(UploadFiles {
@@ -131,34 +132,16 @@ impl UploadSource {
         })
     }
 
-    fn scan(&self, log: &File) -> io::Result<Contents> {
-        let (mut segment, mut has_gap, mut has_markers) = (Segment::new(self.start, TimestampMs::NONE), false, false);
-        let mut scanner = Scanner::new(log.clone(), 0, self.size.into(), false);
-        while let Some(batch) = scanner.next()? {
-            let batch = batch.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why.to_string()))?;
-            if batch.meta.base < segment.written.next.max(self.base)
-                || !(batch.meta.base..self.next).contains(&batch.meta.last)
-            {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "a batch has a wrong base offset"));
-            }
-            has_gap |= batch.meta.base > segment.written.next;
-            has_markers |= batch.header.is_some_and(|header| header.is_control());
-            segment.batch_written(&batch.meta, self.index_interval_bytes);
-        }
-        segment.finish_time_index();
-        Ok(Contents { has_gap: has_gap || segment.written.next < self.next, segment, has_markers })
-    }
-
-    fn aborted(&self, log: &File, contents: &Contents) -> io::Result<Vec<AbortedTxn>> {
+    fn aborted(&self, log: &File, has_markers: bool, has_gap: bool) -> io::Result<Vec<AbortedTxn>> {
         let mut aborted = Vec::new();
-        if contents.has_markers {
+        if has_markers {
             let scanner = Scanner::new(log.clone(), 0, self.size.into(), false);
             aborted = self.with_earlier(|segments, snapshots| {
                 aborted_in(scanner, &self.dir, &segments[..segments.len() - 1], snapshots, self.base)
             })?;
         }
         let knows_open_transactions = self.base == Offset::ZERO || snapshot::read(&self.dir, self.base).is_some();
-        if contents.has_gap || !knows_open_transactions {
+        if has_gap || !knows_open_transactions {
             // The file knows of batches that are gone, so its entries come first.
             aborted.splice(..0, txn_index::read(&FileKind::TxnIndex.path(&self.dir, self.base), self.base)?);
             aborted.sort_by_key(|txn| txn.last);

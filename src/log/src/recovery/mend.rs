@@ -128,7 +128,9 @@ impl Mending {
     /// # Errors
     /// `InvalidData` where the segment itself is damaged: nothing is changed. Else of the file system.
     pub fn run(&self) -> io::Result<Mended> {
-        let segment = build_indexes(&self.dir, self.base, self.size, self.interval)?;
+        let empty = Segment::new(self.base, TimestampMs::NONE);
+        let segment =
+            Scanner::open(&empty.path(&self.dir), self.size)?.build_indexes(empty, self.interval, |_, _| Ok(()))?;
         let (offsets, times) = (&segment.offset_index, &segment.time_index);
         fs::write_atomic(&FileKind::OffsetIndex.path(&self.dir, self.base), offsets.tail())?;
         fs::write_atomic(&FileKind::TimeIndex.path(&self.dir, self.base), times.tail())?;
@@ -143,16 +145,4 @@ impl Mending {
         disk::delete_auxiliary(&FileKind::OffsetIndex.path(&self.dir, self.base))?;
         disk::delete_auxiliary(&FileKind::TimeIndex.path(&self.dir, self.base))
     }
-}
-
-/// A closed segment with its indexes in memory. `InvalidData` if a batch header is damaged. Blocking.
-fn build_indexes(dir: &Path, base: Offset, size: u32, interval: u32) -> io::Result<Segment> {
-    let mut segment = Segment::new(base, TimestampMs::NONE);
-    let mut scanner = Scanner::open(&segment.path(dir), size)?;
-    while let Some(batch) = scanner.next()? {
-        let batch = batch.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why.to_string()))?;
-        segment.batch_written(&batch.meta, interval);
-    }
-    segment.finish_time_index();
-    Ok(segment)
 }

@@ -78,19 +78,11 @@ pub(crate) fn load_active(
     segment.is_age_confirmed = false;
     segment.written = segment.written.found(found.size as u32, next, entries, time);
     segment.written.max_time = max.unwrap_or(segment.written.max_time);
-    segment.written.first_timestamp = timestamp_at_start.map_or_else(|| first_timestamp(&file, found.size), Ok)?;
+    segment.written.first_timestamp =
+        timestamp_at_start.map_or_else(|| Scanner::new(file, 0, found.size, false).first_timestamp(), Ok)?;
     segment.offset_index = Index::on_disk(entries.0);
     segment.time_index = Index::on_disk(entries.1);
     Ok(Some(segment))
-}
-
-/// Reads only the first header, not a whole window: a start does this for every log.
-fn first_timestamp(file: &File, size: u64) -> io::Result<TimestampMs> {
-    let mut scanner = Scanner::new(file.clone(), 0, size, false).without_read_ahead();
-    Ok(match scanner.next()? {
-        Some(Ok(batch)) => batch.meta.max_timestamp,
-        _ => TimestampMs::NONE,
-    })
 }
 
 /// Whether a closed segment ends inside a batch, or before a record that its indexes name. Reads only its last headers.
@@ -215,7 +207,11 @@ pub(crate) fn check_segment(
         _ => None,
     };
     if let Some((position, _)) = culprit {
-        segment = walk(&file, Segment::new(base, created), position, config.index_interval_bytes)?;
+        segment = Scanner::new(file.clone(), 0, position, false).build_indexes(
+            Segment::new(base, created),
+            config.index_interval_bytes,
+            |_, _| Ok(()),
+        )?;
     }
     // A correction drops the later epochs. Restore those of later segments, which recovery may not scan.
     for later in refuted.entries().iter().filter(|it| it.start >= order.next && Some(it.epoch) > order.latest) {
@@ -243,15 +239,6 @@ fn begins_and_ends_with_zeros(file: &File, from: u64, to: u64) -> io::Result<boo
         }
     }
     Ok(true)
-}
-
-/// The segment as it is when it ends at `upto`, of which all is known to be sound.
-fn walk(file: &File, mut segment: Segment, upto: u64, interval: u32) -> io::Result<Segment> {
-    let mut scanner = Scanner::new(file.clone(), 0, upto, false);
-    while let Some(Ok(batch)) = scanner.next()? {
-        segment.batch_written(&batch.meta, interval);
-    }
-    Ok(segment)
 }
 
 /// Bytes looked at on each side.
