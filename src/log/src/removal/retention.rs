@@ -89,22 +89,7 @@ impl AgeLook {
                 break;
             }
         }
-        date_missing_segments(ages.iter_mut().rev());
         Ok(ages)
-    }
-}
-
-/// Other replicas may have a missing segment, so it expires by the time of its file, or with the next one.
-fn date_missing_segments<'a>(newest_first: impl Iterator<Item = &'a mut Age>) {
-    let mut limit = TimestampMs(i64::MAX);
-    for age in newest_first {
-        let latest = age.time.latest();
-        if age.is_missing {
-            age.time.modified = age.time.modified.min(Some(limit));
-            limit = limit.min(latest);
-        } else {
-            limit = latest;
-        }
     }
 }
 
@@ -143,18 +128,20 @@ impl Log {
     pub fn note_ages(&mut self, ages: &[Age]) {
         for age in ages.iter().rev() {
             let at = self.segment_index(age.base);
-            // A cut changes the file's time. The missing records expire with the next segment at the latest.
-            let limit = self.segments.get(at + 1).and_then(Segment::age).filter(|_| age.time.is_short);
-            let modified = age.time.modified.map(|time| time.min(limit.unwrap_or(time)));
+            // Other replicas may have the missing records, and a cut changes the file's time. So they expire with the next
+            // segment at the latest.
+            let limit =
+                self.segments.get(at + 1).and_then(Segment::age).filter(|_| age.is_missing || age.time.is_short);
+            let time = SegmentTime { modified: age.time.modified.map(|it| it.min(limit.unwrap_or(it))), ..age.time };
             let (is_closed, segment) = (at + 1 < self.segments.len(), &mut self.segments[at]);
             if (segment.base, segment.written.size) != (age.base, age.size) {
                 continue;
             }
-            (segment.modified, segment.is_age_confirmed) = (modified, age.is_confirmed);
+            (segment.modified, segment.is_age_confirmed) = (time.modified, age.is_confirmed);
             match age.time.largest {
                 Some(largest) if is_closed => segment.written.max_time = largest,
                 // Appends own the active segment's largest timestamp.
-                _ => segment.modified = Some(age.time.latest()),
+                _ => segment.modified = Some(time.latest()),
             }
             if is_closed && age.time.is_index_wrong {
                 self.suspects.add(age.base);
@@ -295,14 +282,24 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::LogConfig;
+    use crate::test_support::{CLEAN, append, batch, now, open, write};
 
     #[test]
     fn one_pass_dates_missing_segments_up_to_the_next_present_one() {
-        let mut ages = [(9, true), (3, true), (8, true), (5, false), (1, false), (7, true)].map(|(ms, is_missing)| {
-            let time = SegmentTime { modified: Some(TimestampMs(ms)), ..SegmentTime::default() };
-            Age { base: Offset::ZERO, size: 0, time, is_confirmed: true, is_missing }
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+        let ages = [(9, true), (3, true), (8, true), (5, false), (1, false), (7, true)].map(|(ms, is_missing)| {
+            let (base, time) =
+                (log.end_offset(), SegmentTime { modified: Some(TimestampMs(ms)), ..SegmentTime::default() });
+            append(&mut log, batch(1, 10, 0));
+            log.roll(now());
+            write(&mut log);
+            let size = log.segments[log.segment_index(base)].written.size;
+            Age { base, size, time, is_confirmed: true, is_missing }
         });
-        date_missing_segments(ages.iter_mut().rev());
-        assert_eq!(ages.map(|age| age.time.latest().0), [3, 3, 5, 5, 1, 7]);
+        log.segments.iter_mut().for_each(|segment| segment.written.max_time.timestamp = TimestampMs::NONE);
+        log.note_ages(&ages);
+        assert_eq!(ages.map(|age| log.segments[log.segment_index(age.base)].age().unwrap().0), [3, 3, 5, 5, 1, 7]);
     }
 }
