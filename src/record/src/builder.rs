@@ -36,6 +36,13 @@ impl BatchBuilder {
         }
     }
 
+    /// Moves the batch to `offset`.
+    #[must_use]
+    pub fn base_offset(mut self, offset: Offset) -> Self {
+        self.base_offset = offset;
+        self
+    }
+
     /// Stamps the leader epoch (raft logs; elsewhere the log does it).
     #[must_use]
     pub fn leader_epoch(mut self, epoch: LeaderEpoch) -> Self {

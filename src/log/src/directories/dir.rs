@@ -6,6 +6,7 @@ use crate::directories::checkpoint_table::CheckpointFile::{
 use crate::directories::checkpoint_table::{CheckpointTable, Offsets};
 use crate::directories::health::DirHealth;
 use crate::format::checkpoint::OffsetCheckpoint;
+use crate::format::files::if_found;
 use crate::format::names::{self, DirKind};
 use crate::journal;
 use crate::removal::disk;
@@ -109,11 +110,7 @@ pub enum DirState {
 
 /// Looks at a path given as a log directory.
 pub fn state_of(path: &Path) -> io::Result<DirState> {
-    let entries = match fs::list_dir(path, |_| false) {
-        Ok(entries) => entries,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(DirState::Empty),
-        Err(e) => return Err(e),
-    };
+    let Some(entries) = if_found(fs::list_dir(path, |_| false))? else { return Ok(DirState::Empty) };
     if entries.iter().any(|e| e.name == META_PROPERTIES) {
         return Ok(DirState::Formatted);
     }
@@ -427,11 +424,7 @@ fn read_checkpoints(dir: &Path, had_foreign_crash: bool) -> io::Result<Checkpoin
 /// Reads and deletes the clean-shutdown file.
 fn take_clean_shutdown(dir: &Path) -> io::Result<Option<i64>> {
     let path = dir.join(CLEAN_SHUTDOWN);
-    let bytes = match fs::read(&path) {
-        Ok(bytes) => bytes,
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(e) => return Err(e),
-    };
+    let Some(bytes) = if_found(fs::read(&path))? else { return Ok(None) };
     disk::delete_auxiliary(&path)?;
     fs::sync_dir(dir)?;
     let epoch = serde_json::from_slice::<serde_json::Value>(&bytes).ok();

@@ -160,7 +160,7 @@ impl LogDirs {
     }
 
     /// The number of the directory that holds a partition.
-    pub(crate) fn place_of(&self, partition: &TopicPartition) -> Option<usize> {
+    pub fn number_of_partition(&self, partition: &TopicPartition) -> Option<usize> {
         locked(&self.places).get(partition)
     }
 
@@ -239,7 +239,7 @@ impl LogDirs {
 
     /// The directory that holds a partition.
     pub fn of_partition(&self, partition: &TopicPartition) -> Option<&LogDir> {
-        self.dirs.get(self.place_of(partition)?)
+        self.dirs.get(self.number_of_partition(partition)?)
     }
 
     /// The threads for blocking calls on a partition's files.

@@ -15,11 +15,6 @@ impl LogDirs {
         found.filter(|at| self.dirs().get(*at).is_some_and(|dir| !dir.health().has_failed()))
     }
 
-    /// The number of the directory that holds a partition.
-    pub fn number_of_partition(&self, name: &TopicPartition) -> Option<usize> {
-        self.place_of(name)
-    }
-
     /// Partitions of which an unfinished copy was found at the start, each with the number of its directory.
     pub fn unfinished_moves(&self) -> Vec<(TopicPartition, usize)> {
         locked(&self.futures).iter().map(|(name, (at, _))| (name.clone(), *at)).collect()

@@ -99,7 +99,7 @@ impl LogDirs {
         self.set_aside_nobodys(&known);
         self.forget_deleted(&known);
         for one in wanted {
-            match self.place_of(&one.name).and_then(|at| by_dir.get_mut(at)) {
+            match self.number_of_partition(&one.name).and_then(|at| by_dir.get_mut(at)) {
                 Some(of_dir) => of_dir.push(one),
                 None if may_be_lost && !self.is_missing(&one.id) => {
                     self.found_after_crash(&one.name, one.id.topic_id, Offset::ZERO)
@@ -213,7 +213,8 @@ impl LogDirs {
         for (at, dir) in self.dirs().iter().enumerate() {
             let is_double = |name: &TopicPartition| locked(&self.doubles).contains_key(name);
             let deleted = dir.checkpointed_except(|name| {
-                self.place_of(name).map_or_else(|| known.contains(name), |place| place == at || is_double(name))
+                self.number_of_partition(name)
+                    .map_or_else(|| known.contains(name), |place| place == at || is_double(name))
             });
             deleted.iter().for_each(|name| dir.forget(name));
             if !deleted.is_empty()
@@ -235,7 +236,7 @@ impl LogDirs {
     /// Looks into the directory of a partition, or creates it.
     fn prepare(&self, wanted: &Wanted, at_start: bool) -> io::Result<Prepared> {
         let double = locked(&self.doubles).get(&wanted.name).copied();
-        if let (Some(other), Some(place)) = (double, self.place_of(&wanted.name)) {
+        if let (Some(other), Some(place)) = (double, self.number_of_partition(&wanted.name)) {
             self.choose(wanted, place, other)?;
         }
         let dir = self.place(wanted).and_then(|at| self.dirs().get(at));
@@ -358,20 +359,9 @@ fn checkpoint_deletions(dir: &LogDir, wanted: &[Wanted], threads: usize) {
 /// Renames a directory that belongs to another topic of the same name.
 pub(crate) fn set_aside(dir: &LogDir, path: &Path, partition: &TopicPartition, found: Option<Uuid>) -> io::Result<()> {
     let to = set_aside_log(path, partition, Cause::Unknown)?;
-    match found {
-        Some(id) => tracing::warn!(
-            topic = %partition.topic, %partition,
-            "{} has the unexpected topic id {id}: kept as {}",
-            path.display(),
-            to.display()
-        ),
-        None => tracing::warn!(
-            topic = %partition.topic, %partition,
-            "{} has no topic id in {PARTITION_METADATA}: kept as {}",
-            path.display(),
-            to.display()
-        ),
-    }
+    let id = found
+        .map_or_else(|| format!("no topic id in {PARTITION_METADATA}"), |id| format!("the unexpected topic id {id}"));
+    tracing::warn!(topic = %partition.topic, %partition, "{} has {id}: kept as {}", path.display(), to.display());
     dir.forget(partition);
     dir.write_checkpoints()
 }

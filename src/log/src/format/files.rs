@@ -34,7 +34,7 @@ impl FileKind {
         }
     }
 
-    /// Every kind.
+    /// Every kind, the segment first.
     pub const ALL: [Self; 5] = [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TxnIndex, Self::Snapshot];
 
     /// The path of the file of this kind for `offset`: twenty digits and the ending.

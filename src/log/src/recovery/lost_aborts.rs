@@ -44,12 +44,8 @@ impl LostAborts {
             let (epoch, coordinator_epoch, timestamp) = known.unwrap_or((ProducerEpoch(0), 0, TimestampMs(0)));
             let marker = EndTxnMarker { commit: false, coordinator_epoch };
             let leader_epoch = epochs.epoch_at(txn.last).unwrap_or(LeaderEpoch(0));
-            let mut batch = BatchBuilder::new(txn.last)
-                .leader_epoch(leader_epoch)
-                .producer(txn.producer, epoch, -1)
-                .transactional();
-            batch.append_control(timestamp, marker.control_type(), &marker.value());
-            (txn.last, batch.build())
+            let batch = BatchBuilder::marker(txn.producer, epoch, marker, timestamp);
+            (txn.last, batch.base_offset(txn.last).leader_epoch(leader_epoch).build())
         });
         Ok(Self(markers.collect()))
     }

@@ -273,10 +273,7 @@ fn says_otherwise(mut on_disk: Epochs, epochs: &Epochs, end: Offset) -> bool {
 /// The epoch file; empty when there is none. `None` when it is malformed, as after a power cut: it is replaced without a sync.
 pub(crate) fn load_epochs(dir: &Path) -> io::Result<Option<Epochs>> {
     let path = dir.join(LEADER_EPOCH_CHECKPOINT);
-    let bytes = match fs::read(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Some(Epochs::default())),
-        read => read?,
-    };
+    let Some(bytes) = files::if_found(fs::read(&path))? else { return Ok(Some(Epochs::default())) };
     let epochs = Epochs::decode(&String::from_utf8_lossy(&bytes));
     // Kafka creates it empty.
     if epochs.is_none() && !bytes.is_empty() {

@@ -179,10 +179,9 @@ impl SegmentRepair {
 
     /// The log's own descriptor still reads a file that someone has deleted.
     fn file(&self) -> io::Result<Option<File>> {
-        match self.segment.file.clone().map_or_else(|| File::open(&self.segment.path(&self.dir), OpenMode::Read), Ok) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            opened => opened.map(Some),
-        }
+        if_found(
+            self.segment.file.clone().map_or_else(|| File::open(&self.segment.path(&self.dir), OpenMode::Read), Ok),
+        )
     }
 
     /// Whether reads of the segment fail because its file is gone.

@@ -4,6 +4,7 @@
 use crate::format::files::{DELETED_SUFFIX, FileKind};
 use crate::removal::Reason;
 use crate::removal::disk;
+use crate::removal::replace::with_suffix;
 use corelog_base::Offset;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::runtime;
@@ -34,9 +35,8 @@ impl RemovedSegments {
 
 pub(crate) fn rename_segments(dir: &Path, bases: &[Offset], reason: Reason) -> io::Result<Vec<PathBuf>> {
     // The log file first: indexes without a segment are removed at the next start, should we not come further.
-    let kinds = [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex, FileKind::Snapshot];
     let mut renamed = Vec::new();
-    for path in bases.iter().flat_map(|base| kinds.map(|kind| kind.path(dir, *base))) {
+    for path in bases.iter().flat_map(|base| FileKind::ALL.map(|kind| kind.path(dir, *base))) {
         renamed.extend(disk::mark_deleted(&path, reason)?);
     }
     Ok(renamed)
@@ -77,15 +77,11 @@ pub fn remove_dir_after(path: PathBuf, delay: Duration) {
 /// Blocking.
 pub(crate) fn open_even_if_deleted(path: &Path, mode: OpenMode) -> io::Result<File> {
     match File::open(path, mode) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => File::open(&deleted(path), mode).map_err(|_| e),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => {
+            File::open(&with_suffix(path.to_owned(), DELETED_SUFFIX), mode).map_err(|_| e)
+        }
         other => other,
     }
-}
-
-fn deleted(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(DELETED_SUFFIX);
-    PathBuf::from(name)
 }
 
 #[cfg(test)]
@@ -140,7 +136,7 @@ mod tests {
         let path = FileKind::Log.path(dir.path(), Offset(0));
         let held = File::open(&path, OpenMode::Read).unwrap();
         for renamed in rename_segments(dir.path(), &[Offset(0)], Reason::Retention(Offset(7))).unwrap() {
-            if renamed == deleted(&path) {
+            if renamed == with_suffix(path.clone(), DELETED_SUFFIX) {
                 assert_eq!(open_even_if_deleted(&path, OpenMode::Read).unwrap().len().unwrap(), 4);
             }
             fs::remove_file(&renamed).unwrap();

@@ -162,11 +162,9 @@ fn abort(shard: &Shard, partition: &Rc<Partition>, producer: ProducerId, epoch: 
     let batch = partition.with_log(|log| {
         let entry = log.producers().get(producer)?;
         let marker = EndTxnMarker { commit: false, coordinator_epoch: entry.coordinator_epoch };
-        let mut batch =
-            BatchBuilder::new(log.end_offset()).leader_epoch(epoch).producer(producer, entry.epoch, -1).transactional();
         // With the current time, the log would look as if it had never been far behind.
-        batch.append_control(entry.last_timestamp, marker.control_type(), &marker.value());
-        Some(batch.build())
+        let batch = BatchBuilder::marker(producer, entry.epoch, marker, entry.last_timestamp);
+        Some(batch.base_offset(log.end_offset()).leader_epoch(epoch).build())
     })?;
     let known = LeaderOffsets {
         high_watermark: partition.high_watermark(),
