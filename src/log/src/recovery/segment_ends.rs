@@ -24,10 +24,14 @@ impl Log {
         if self.gaps().unconfirmed_from.is_some() {
             return Vec::new();
         }
-        let from = self.start.max(self.gaps().compacted_before);
+        self.expected_ends_between(self.gaps().compacted_before, self.written_offset())
+    }
+
+    /// Of the closed segments that end after `from`, and at `to` or before.
+    pub fn expected_ends_between(&self, from: Offset, to: Offset) -> Vec<ExpectedEnd> {
         let closed = self.segments.iter().zip(self.segments.iter().skip(1));
         closed
-            .filter(|(_, next)| next.base > from)
+            .filter(|(_, next)| next.base > from.max(self.start) && next.base <= to)
             .map(|(it, next)| ExpectedEnd {
                 base: it.base,
                 index_entries: it.offset_index.entries::<OffsetEntry>(),

@@ -18,6 +18,7 @@ use corelog_base::{Instant, Offset, TimestampMs, TopicIdPartition, TopicPartitio
 use corelog_cluster::replication::ReplicaFault;
 use corelog_log::cleaner::range::{Cleanable, cleanable};
 use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, RoundStep, Throttle};
+use corelog_log::recovery::segment_ends::ExpectedEnd;
 use corelog_log::removal::deleted::remove_after;
 use corelog_log::removal::replace::Replacement;
 use corelog_ring::process::limits;
@@ -368,8 +369,10 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
     let (name, dir, config) = (partition.name.clone(), plan.dir.clone(), shard.live().cleaner.clone());
     let (first, end) = (plan.range.first_dirty, plan.range.end);
     let unconfirmed = partition.with_log(|log| log.gaps().unconfirmed_from.map(|from| from.max(log.start_offset())));
+    let has_gap =
+        suspect_first_gap(shard, &partition, partition.with_log(|log| log.expected_ends_between(first, end))).await;
     drop(partition);
-    if !flush_for_compaction(shard, id, end).await || has_unexplained_gap(shard, id, &plan).await {
+    if has_gap || !flush_for_compaction(shard, id, end).await {
         return Ok(false);
     }
     let hold = plan_hold(shard, &id, dir.clone()).await.map_err(CleanError::Read)?;
@@ -425,15 +428,14 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
     Ok(true)
 }
 
-/// Reports records that are missing between two segments. After the round they would look compacted.
-async fn has_unexplained_gap(shard: &Shard, id: TopicIdPartition, plan: &RoundPlan) -> bool {
-    let bases = plan.closed.iter().map(|segment| segment.base).chain([plan.active_base]);
-    for base in bases.filter(|base| plan.range.first_dirty < *base && *base <= plan.range.end) {
-        let Some(partition) = shard.partition(&id).filter(|it| !it.accepts_gaps() && !shard.is_stopping()) else {
-            break;
-        };
-        if let Verdict::Gap(_) = partition.verify(base.plus(-1)).await {
-            partition.suspect(base.plus(-1)..base);
+/// Reports the first of `ends` that records are missing after. True if there is one. A compaction would hide them.
+pub(in crate::shard) async fn suspect_first_gap(shard: &Shard, partition: &Partition, ends: Vec<ExpectedEnd>) -> bool {
+    for end in ends.into_iter().take_while(|_| !partition.accepts_gaps() && !shard.is_stopping()) {
+        let dir = partition.with_log(|log| log.shared_dir());
+        let missing = partition.disk().run_read(move || end.missing_offsets(&dir)).await.unwrap_or_default();
+        let offset = missing.start.max(partition.local_start_offset());
+        if offset < missing.end && matches!(partition.verify(offset).await, Verdict::Gap(_)) {
+            partition.suspect(offset..offset.plus(1));
             return true;
         }
     }

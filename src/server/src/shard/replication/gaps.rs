@@ -1,9 +1,10 @@
 //! Prepares a follower's log for a gap in the leader's. The next fetch then gets the records again.
 
 use super::repair_fetch::{Answer, ask};
-use crate::partition::{LeaderOffsets, Partition, Verdict};
+use crate::partition::{LeaderOffsets, Partition};
 use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
+use crate::shard::maintenance::cleaner::suspect_first_gap;
 use crate::shard::maintenance::tombstones::report_difference;
 use crate::shard::replicas::{Job, Lease};
 use corelog_base::{LeaderEpoch, Offset, ProducerId};
@@ -34,17 +35,7 @@ async fn has_unrepaired_gap(shard: &Shard, partition: &Partition) -> bool {
     if let Some(fault) = shard.shared.replica_faults.get(&partition.id) {
         return fault == ReplicaFault::Damaged;
     }
-    let (ends, dir) = partition.with_log(|log| (log.expected_ends(), log.shared_dir()));
-    for end in ends {
-        let dir = dir.clone();
-        let missing = partition.disk().run_read(move || end.missing_offsets(&dir)).await.unwrap_or_default();
-        let offset = missing.start.max(partition.local_start_offset());
-        if offset < missing.end && matches!(partition.verify(offset).await, Verdict::Gap(_)) {
-            partition.suspect(offset..offset.plus(1));
-            return true;
-        }
-    }
-    false
+    suspect_first_gap(shard, partition, partition.with_log(|log| log.expected_ends())).await
 }
 
 /// Keeps a producer's later commit from closing a transaction whose marker is gone.
