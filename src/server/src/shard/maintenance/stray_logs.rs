@@ -3,6 +3,7 @@
 use super::flush::flush;
 use super::stray_room::StrayRoom;
 use crate::shard::hung_disks::unless_hung;
+use crate::shard::replicas::LogWarnings;
 use crate::shard::{CONTROLLER, Shard};
 use corelog_base::local::Event;
 use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
@@ -121,10 +122,10 @@ impl StrayLogs {
         }
     }
 
-    fn note_truncations(&self) {
+    fn note_truncations(&self, warnings: &LogWarnings) {
         let state = self.state();
         let logs = state.entries.values().map(|it| &it.log).filter(|log| log.cause == Cause::Truncation);
-        self.room.set_listed(logs.filter_map(|log| Some((id_of(log)?, log.bytes))));
+        self.room.set_listed(logs.filter_map(|log| Some((id_of(log)?, log.bytes))), warnings);
     }
 
     /// A standalone node leaves the logs that its metadata lacks where they are, so that they serve again with the right metadata.
@@ -214,7 +215,7 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
             }
         }
         if wakeup.is_listed.get() {
-            strays.note_truncations();
+            strays.note_truncations(&shard.shared.log_warnings);
         }
         runtime::sleep(INTERVAL_MIN).await;
         interval = if with_new { INTERVAL_MIN } else { INTERVAL_MAX.min(interval * 2) };
