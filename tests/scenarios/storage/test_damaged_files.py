@@ -74,6 +74,31 @@ def test_readers_of_an_only_replica_pass_files_that_vanish_or_shrink_while_it_ru
     assert sorted(warnings(broker)) == [("cut-0", "records_lost"), ("removed-0", "records_lost")]
 
 
+@pytest.mark.parametrize("stop", ["stop", "kill"])
+def test_segments_that_are_put_back_after_their_deletion_are_served_as_in_kafka(make_broker, tmp_path, stop):
+    node = Standalone(broker := make_broker(log_initial_task_delay_ms=0, log_retention_check_interval_ms=100).start())
+    for topic in ("expired", "purged"):
+        with_segments(node, topic)
+        shutil.copytree(broker.data / f"{topic}-0", tmp_path / topic)
+    configure(node, "expired", "retention.bytes", 1_000_000)
+    # Kafka checkpoints an offset inside a segment.
+    assert node.produce("purged", [b"small"]) == 0
+    delete_records(node, "purged", 4)
+    checkpoint = broker.data / "corelog-implied-log-start-offsets"
+    wait_for(lambda: checkpoint.exists() and "expired 0 2" in checkpoint.read_text(), "the checkpoint", 30)
+    wait_for(lambda: "purged 0 4" in (broker.data / "log-start-offset-checkpoint").read_text(), "the other checkpoint", 30)
+    configure(node, "expired", "retention.bytes", -1)
+    getattr(broker, stop)()
+    for topic in ("expired", "purged"):
+        for file in (tmp_path / topic).glob(f"{0:019}[01].*"):
+            shutil.copy(file, broker.data / f"{topic}-0")
+    for _ in range(2):
+        broker.start()
+        assert [offsets(broker, topic) for topic in ("expired", "purged")] == [[0, 1, 2, 3], [4]]
+        broker.stop()
+    assert (broker.data / "expired-0/leader-epoch-checkpoint").read_text().splitlines()[2] == "0 0"
+
+
 def test_a_transaction_that_holds_up_compaction_for_too_long_is_reported(make_broker):
     node = Standalone(broker := make_broker(log_cleaner_backoff_ms=50, transaction_state_log_num_partitions=1, **ADMIN).start())
     node.create_topic("t", [[1]], segment_bytes=1 << 20)

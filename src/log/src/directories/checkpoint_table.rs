@@ -20,20 +20,28 @@ pub(crate) enum CheckpointFile {
     RecoveryPoints,
     LogStartsCopy,
     LogStarts,
+    ImpliedLogStarts,
     HighWatermarks,
     Cleaned,
 }
 
 impl CheckpointFile {
     /// In the order in which they are written.
-    pub const ALL: [Self; 5] =
-        [Self::RecoveryPoints, Self::LogStartsCopy, Self::LogStarts, Self::HighWatermarks, Self::Cleaned];
+    pub const ALL: [Self; 6] = [
+        Self::RecoveryPoints,
+        Self::LogStartsCopy,
+        Self::LogStarts,
+        Self::ImpliedLogStarts,
+        Self::HighWatermarks,
+        Self::Cleaned,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::RecoveryPoints => checkpoint::RECOVERY_POINTS,
             Self::LogStartsCopy => checkpoint::LOG_STARTS_COPY,
             Self::LogStarts => checkpoint::LOG_STARTS,
+            Self::ImpliedLogStarts => checkpoint::IMPLIED_LOG_STARTS,
             Self::HighWatermarks => checkpoint::HIGH_WATERMARKS,
             Self::Cleaned => checkpoint::CLEANED,
         }

@@ -1,7 +1,7 @@
 //! A log directory: its identity, lock, clean shutdown marker and partitions. Blocking.
 
 use crate::directories::checkpoint_table::CheckpointFile::{
-    self, Cleaned, HighWatermarks, LogStarts, LogStartsCopy, RecoveryPoints,
+    self, Cleaned, HighWatermarks, ImpliedLogStarts, LogStarts, LogStartsCopy, RecoveryPoints,
 };
 use crate::directories::checkpoint_table::{CheckpointTable, Offsets};
 use crate::directories::health::DirHealth;
@@ -292,11 +292,18 @@ impl LogDir {
 
     /// For a log start offset that the log's files confirm.
     pub(crate) fn set_log_start(&self, partition: &TopicPartition, start: Offset) {
-        let start = Some(start).filter(|start| *start > Offset::ZERO);
-        self.checkpoints.update(partition, |it| {
-            it.set(LogStartsCopy, start);
-            it.set(LogStarts, start);
-        });
+        self.checkpoints.update(partition, |offsets| set_log_start(offsets, start));
+    }
+
+    /// The log's segments before `first` are durably gone. This lasts while the log starts there.
+    pub fn note_first_segment(&self, partition: &TopicPartition, first: Offset) {
+        self.checkpoints.update(partition, |it| it.set(ImpliedLogStarts, Some(first).filter(|it| *it > Offset::ZERO)));
+    }
+
+    /// Whether the checkpointed log start offset only says where the first segment began.
+    pub(crate) fn is_log_start_implied(&self, partition: &TopicPartition) -> bool {
+        let offsets = self.checkpoints.get(partition);
+        offsets.get(ImpliedLogStarts) == offsets.get(LogStarts)
     }
 
     /// False for a new log, and after someone has deleted the checkpoint file.
@@ -314,9 +321,7 @@ impl LogDir {
         self.checkpoints.update(&entry.partition, |offsets| {
             offsets.set(RecoveryPoints, Some(entry.recovery_point));
             offsets.set(HighWatermarks, Some(entry.high_watermark));
-            let lists_zero = offsets.get(LogStarts) == Some(Offset::ZERO);
-            offsets.set(LogStarts, Some(entry.log_start).filter(|start| *start > Offset::ZERO || lists_zero));
-            offsets.set(LogStartsCopy, Some(entry.log_start).filter(|start| *start > Offset::ZERO));
+            set_log_start(offsets, entry.log_start);
         });
     }
 
@@ -406,12 +411,19 @@ impl LogDir {
     }
 }
 
+fn set_log_start(offsets: &mut Offsets, start: Offset) {
+    let listed = Some(start).filter(|start| *start > Offset::ZERO);
+    offsets.set(LogStarts, listed.or(offsets.get(LogStarts).filter(|it| *it == Offset::ZERO)));
+    offsets.set(LogStartsCopy, listed);
+    offsets.set(ImpliedLogStarts, offsets.get(ImpliedLogStarts).filter(|it| *it == start));
+}
+
 fn read_checkpoints(dir: &Path, had_foreign_crash: bool) -> io::Result<CheckpointTable> {
     let mut table = CheckpointTable::new();
     for file in CheckpointFile::ALL {
         table.load(file, &OffsetCheckpoint::read(dir, file.name())?);
         // Kafka writes all of them at its stop, so the first write creates the missing ones.
-        if !fs::exists(&dir.join(file.name())) {
+        if file != ImpliedLogStarts && !fs::exists(&dir.join(file.name())) {
             table.mark_changed(file);
         }
     }

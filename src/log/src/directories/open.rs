@@ -281,15 +281,20 @@ impl LogDirs {
             }
             write_partition_metadata(&path, wanted.id.topic_id)?;
         }
-        let log_start = confirmed_log_start(&log, known.log_start, dir.log_start_copy(&wanted.name));
+        // As in Apache Kafka, segments that an operator has put back move the start down to them.
+        let first = log.found.segments.keys().next().copied().filter(|_| wanted.config.tiered.is_none());
+        let put_back = first.filter(|first| *first < known.log_start && dir.is_log_start_implied(&wanted.name));
+        let log_start =
+            put_back.unwrap_or_else(|| confirmed_log_start(&log, known.log_start, dir.log_start_copy(&wanted.name)));
         if known.log_start > Offset::ZERO {
             dir.set_log_start(&wanted.name, log_start);
         }
         if std::mem::replace(&mut known.log_start, log_start) != log_start {
             dir.write_checkpoints()?;
         }
-        let recovery =
-            Recovery { clean: dir.was_clean(), recovery_point: known.recovery_point, log_start: known.log_start };
+        // Only recovery restores the leader epochs of those segments.
+        let clean = dir.was_clean() && put_back.is_none();
+        let recovery = Recovery { clean, recovery_point: known.recovery_point, log_start };
         if wanted.config.tiered.is_some() {
             dir.list_log_start(&wanted.name);
         }
@@ -304,6 +309,12 @@ impl LogDirs {
                 dir.has_recovery_point(&wanted.name) && !(dir.had_foreign_crash && wanted.config.compact);
         }
         expected.hold_missing_segments(&mut log, known.log_start)?;
+        // A power cut can still undo a deletion that has left files, and a repair can give an empty segment earlier offsets.
+        if let Some((first, segment)) = log.found.segments.first_key_value()
+            && (*first >= log_start && segment.size > 0 && log.found.deleted_segments.is_empty())
+        {
+            dir.note_first_segment(&wanted.name, *first);
+        }
         Ok(Prepared { id: wanted.id, log, recovery, bytes_to_check, expected, health: dir.health().clone() })
     }
 }

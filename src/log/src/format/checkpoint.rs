@@ -10,10 +10,12 @@ use std::sync::Arc;
 
 /// Up to where each log is on the device.
 pub const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
-/// Where each log begins, if later than its first segment.
+/// Where each log begins. Apache Kafka lists only those that begin later than their first segment.
 pub const LOG_STARTS: &str = "log-start-offset-checkpoint";
 /// A second copy of [`LOG_STARTS`], which confirms it after a crash. A clean shutdown deletes it.
 pub const LOG_STARTS_COPY: &str = "corelog-log-start-offsets";
+/// The offsets of [`LOG_STARTS`] that Apache Kafka would not list, because no earlier segment is left.
+pub const IMPLIED_LOG_STARTS: &str = "corelog-implied-log-start-offsets";
 /// High watermarks.
 pub const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 /// Up to where the cleaner came.

@@ -191,6 +191,28 @@ fn a_log_start_offset_holds_after_a_crash_with_its_copy_or_with_the_epochs_that_
 }
 
 #[test]
+fn earlier_segments_lower_a_log_start_offset_only_if_the_log_was_without_them() {
+    for (was_without, expected) in [(true, 0), (false, 5)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (log, _) = restarted(dir.path(), &wanted(0), true, || {
+            let path = dir.path().join("t-0");
+            let first = fs::read(FileKind::Log.path(&path, Offset::ZERO)).unwrap();
+            fs::write(dir.path().join(LOG_STARTS), "0\n1\nt 0 5\n").unwrap();
+            fs::write(path.join(LEADER_EPOCH_CHECKPOINT), "0\n1\n0 5\n").unwrap();
+            if was_without {
+                SEGMENT_FILES.iter().for_each(|kind| _ = fs::remove_file(kind.path(&path, Offset::ZERO)));
+            }
+            let between = dirs(&[dir.path()]);
+            between.close_all(vec![(between.open_or_create(&wanted(0), now()).unwrap(), Offset(15))], 1);
+            between.dirs()[0].write_checkpoints().unwrap();
+            between.dirs()[0].write_clean_shutdown(1).unwrap();
+            fs::write(FileKind::Log.path(&path, Offset::ZERO), first).unwrap();
+        });
+        assert_eq!((log.start_offset(), log.epochs().entries()[0].start), (Offset(expected), Offset(expected)));
+    }
+}
+
+#[test]
 fn a_compacted_segment_that_is_gone_with_its_indexes_is_damage_unless_another_program_has_merged_it() {
     for (listed, cleaned, expected) in [(5, 10, Some(Loss::Segment(Offset(5)))), (5, 11, None), (3, 10, None)] {
         let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { compact: true, ..LogConfig::default() });

@@ -16,7 +16,7 @@ use corelog_log::LogConfig;
 use corelog_log::directories::dir::{CheckpointEntry, LogDir};
 use corelog_log::removal::deleted::{remove_after, take_deletion_evidence};
 use corelog_log::removal::retention::Age;
-use corelog_ring::{clock, runtime};
+use corelog_ring::{clock, errno, fs, runtime};
 use futures_lite::future::{or, poll_once};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -226,11 +226,25 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpoint
         removed.count()
     );
     let (delay_ms, is_full) = partition.with_log(|log| (log.config().file_delete_delay_ms, log.health().is_full()));
+    let first = partition.first_segment();
     let mut renamed = partition.disk().run(move || removed.mark_deleted()).await?;
+    note_first_segment(shard, partition, first).await?;
     let delay = if is_full { Duration::ZERO } else { Duration::from_millis(delay_ms.unsigned_abs()) };
     shard.maintenance.checkpoints.schedule_and_remove(shard, partition, take_deletion_evidence(&mut renamed), delay);
     remove_after(renamed, delay);
     Ok(())
+}
+
+/// Lets a start serve earlier segments that an operator puts back. The sync keeps a power cut from putting them back.
+async fn note_first_segment(shard: &Shard, partition: &Partition, first: Offset) -> io::Result<()> {
+    let Some(dir) = shard.shared.log_dirs.of_partition(&partition.name).filter(|_| !partition.is_tiered()) else {
+        return Ok(());
+    };
+    let path = partition.with_log(|log| log.shared_dir());
+    let synced = partition.disk().run(move || fs::sync_dir(&path)).await;
+    synced
+        .map(|()| dir.note_first_segment(&partition.name, first))
+        .or_else(|error| if errno::is_of_disk(&error) { Err(error) } else { Ok(()) })
 }
 
 /// Compaction leaves `.deleted` files too, so after a crash only the checkpoint tells a compacted log's expired segments from
