@@ -448,6 +448,28 @@ def test_readers_wait_for_offsets_that_only_an_absent_replica_has(make_cluster, 
     assert faults() == (["awaiting_replica"] if ending == "timeout" else [])
 
 
+def test_nobody_waits_for_an_absent_replica_at_a_gap_that_an_earlier_compaction_left(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG]).start()
+    cluster.create_topic("t", [[1, 2]])
+    assert cluster.produce("t", [b"record"]) == 0
+    (batch,) = cluster[1].batches("t")
+    cluster[2].stop()
+    cluster.wait_for_isr("t", [1])
+    cluster[1].stop()
+    # A Java follower of a formerly compacted topic has such segments, and no cleaner checkpoint.
+    directory = cluster[1].partition_dir("t")
+    for file in directory.glob("0*"):
+        file.unlink()
+    for offsets in [(0, 1), (5, 6), (7, 9), (10,)]:
+        (directory / f"{offsets[0]:020}.log").write_bytes(b"".join(offset.to_bytes(8, "big") + bytes(batch[8:]) for offset in offsets))
+    cluster[1].start()
+    cluster.wait_for_leader("t", 1)
+    assert len(read(cluster, "t")) == 7
+    cluster.reassign("t", [1, 2, 3], wait=False)
+    cluster.wait_for_isr("t", [1, 3])
+    assert not warnings(cluster[1])
+
+
 def test_the_wait_of_readers_also_ends_for_a_segment_that_vanished_under_the_leader(make_cluster):
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_repair_reader_wait_ms=0).start()
     segments = with_segments(cluster, "t", replicas=[1, 2])

@@ -61,6 +61,8 @@ struct Repairer {
     initial_bytes: u64,
     /// The empty segment that stands for the rest of a long hole.
     added_segment: Cell<Option<Offset>>,
+    /// The last segment that looks compacted.
+    last_compacted: Cell<Option<Offset>>,
 }
 
 /// Does nothing while a repair of the partition runs.
@@ -89,6 +91,7 @@ impl Repairer {
             compaction: compaction_of(&shard.shared, partition),
             initial_bytes: partition.with_log(|log| log.size_bytes()),
             added_segment: Cell::new(None),
+            last_compacted: Cell::new(None),
         }
     }
 
@@ -310,6 +313,7 @@ impl Repairer {
         let may_be_compacted = is_compacted || cleaned.is_some() || partition.with_log(|log| log.config().compact);
         let is_whole = {
             let found = locked(segment);
+            self.last_compacted.update(|last| last.max(found.looks_compacted.then_some(base)));
             let is_explained = is_compacted && (cleaned.is_none() || found.end() <= self.compaction.started_before);
             !found.has_bad_file && (is_explained || found.holes.is_empty())
         };
@@ -328,6 +332,17 @@ impl Repairer {
         let rewritten = self.rewrite(segment, may_be_compacted).await;
         if rewritten.is_err() {
             self.abandon(segment).await;
+        }
+        // Compaction works from the start of a log, so its traces explain an earlier gap, whatever the topic's policy is now.
+        // A known loss leaves the same traces.
+        if rewritten == Err(Obstacle::AbsentReplica)
+            && self.last_compacted.get() > Some(base)
+            && !locked(segment).has_bad_file
+            && self.partition()?.with_log(|log| log.gaps().next_loss(base).is_none())
+        {
+            let name = &self.name;
+            tracing::warn!(topic = %name.topic, partition = %name, "taking the gap after segment {base} for compaction, without waiting for an absent replica");
+            return Ok(());
         }
         if rewritten.is_err_and(|it| it == Obstacle::AbsentReplica || it.needs_operator())
             && self.on(segment, SegmentRepair::has_vanished).await?
