@@ -74,6 +74,30 @@ def test_readers_of_an_only_replica_pass_files_that_vanish_or_shrink_while_it_ru
     assert sorted(warnings(broker)) == [("cut-0", "records_lost"), ("removed-0", "records_lost")]
 
 
+@pytest.mark.parametrize("is_member", [False, True], ids=["standalone", "member"])
+def test_an_only_replica_loads_a_segment_that_is_put_back_while_it_runs(make_broker, make_cluster, tmp_path, is_member):
+    node = make_cluster(CORELOG, controllers=[CORELOG]).start() if is_member else Standalone(make_broker(**ADMIN).start())
+    broker = node[1] if is_member else node.broker
+    node.ask(10, 3, Key="any", KeyType=1)
+    node.wait_for_isr(TRANSACTIONS)
+    node.create_topic("t", [[1]], segment_bytes=1 << 20)
+    assert not any(node.produce("t", [value]) for value in VALUES[:2])
+    producer = TransactionalProducer(node, "t")
+    producer.send(0, "aborted")
+    producer.end(commit=False)
+    wait_for(lambda: is_stable(node, "t", 0), "the marker is written")
+    assert not any(node.produce("t", [value]) for value in VALUES[2:])
+    broker.restart()
+    segment = broker.data / f"t-0/{1:020}.log"
+    moved = shutil.move(segment, tmp_path)
+    assert offsets(broker, "t") == [0, 4, 5]
+    shutil.move(moved, segment)
+    wait_for(lambda: offsets(broker, "t") == [0, 1, 4, 5], "the segment is served", 30)
+    replica(broker, "--accept", "t-0")
+    broker.restart()
+    assert offsets(broker, "t") == [0, 1, 4, 5] and not warnings(broker)
+
+
 @pytest.mark.parametrize("stop", ["stop", "kill"])
 def test_segments_that_are_put_back_after_their_deletion_are_served_as_in_kafka(make_broker, tmp_path, stop):
     node = Standalone(broker := make_broker(log_initial_task_delay_ms=0, log_retention_check_interval_ms=100).start())

@@ -10,6 +10,7 @@ use super::rebuild::replay_producers;
 use super::segments::closed_segment;
 use super::txn_rebuild;
 use crate::appending::append::replay_producer;
+use crate::cleaner::CleanError;
 use crate::cleaner::output::Output;
 use crate::core::Log;
 use crate::format::epochs::Epochs;
@@ -64,6 +65,8 @@ pub struct SegmentRepair {
     dir: Arc<Path>,
     partition: TopicPartition,
     segment: Segment,
+    /// The segment as the log knows it.
+    pub known: ClosedSegment,
     /// The offsets that it should hold, from the log start offset on.
     offsets: Range<Offset>,
     epochs: Epochs,
@@ -121,6 +124,7 @@ impl Log {
             lost_aborts: None,
             copied: 0,
             unfilled: Vec::new(),
+            known: ClosedSegment::of(&segment),
             segment,
         }
     }
@@ -177,6 +181,11 @@ impl SegmentRepair {
         self.offsets.end
     }
 
+    /// Before the survey: reads the file of `size` bytes that was put back under the segment's name.
+    pub fn use_put_back_file(&mut self, size: u32) {
+        (self.segment.file, self.segment.written.size, self.has_bad_file) = (None, size, true);
+    }
+
     /// The log's own descriptor still reads a file that someone has deleted.
     fn file(&self) -> io::Result<Option<File>> {
         if_found(
@@ -191,10 +200,6 @@ impl SegmentRepair {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.file()?.map_or(Ok(0), |file| file.len())?.min(self.segment.written.size.into()))
-    }
-
-    fn len_by_name(&self) -> io::Result<u64> {
-        Ok(if_found(fs::len(&self.segment.path(&self.dir)))?.unwrap_or(0))
     }
 
     fn open_batches(&mut self) -> io::Result<()> {
@@ -280,7 +285,7 @@ impl SegmentRepair {
     /// One step of the search for holes. True at its end.
     pub fn survey(&mut self) -> io::Result<bool> {
         if self.batches.is_none() {
-            self.found_len = self.len_by_name()?;
+            self.found_len = if_found(fs::len(&self.segment.path(&self.dir)))?.unwrap_or(0);
         }
         self.open_batches()?;
         let limit = self.surveyed.0 + STEP_BYTES;
@@ -421,7 +426,7 @@ impl SegmentRepair {
         self.unfilled.push(hole);
     }
 
-    /// Makes the new segment durable, with its indexes. `None` if the old file has changed since the survey: an operator may be
+    /// Makes the new segment durable, with its indexes. `None` if the old file has grown since the survey: an operator may be
     /// putting a lost one back.
     pub fn finish(&mut self, EarlierSegments(earlier): &EarlierSegments) -> io::Result<Option<Replacement>> {
         let markers = self.lost_aborts.take().map(|mut it| it.take_before(self.end()));
@@ -441,11 +446,12 @@ impl SegmentRepair {
         }
         // The new segment takes the time of this file, which may be missing.
         File::open(&self.segment.path(&self.dir), OpenMode::Create)?;
-        let mut replacement = output.finish(vec![ClosedSegment::of(&self.segment)], self.end())?;
-        if self.len_by_name()? != self.found_len {
-            return replacement.discard().map(|()| None);
-        }
-        replacement.reason = Reason::Copied;
+        let size = self.found_len.min(self.segment.written.size.into()) as u32;
+        let mut replacement = match output.finish(vec![ClosedSegment { size, ..self.known }], self.end()) {
+            Err(CleanError::Uncleanable { .. }) => return Ok(None),
+            finished => finished?,
+        };
+        (replacement.old, replacement.reason) = (vec![self.known.clone()], Reason::Copied);
         Ok(Some(replacement))
     }
 

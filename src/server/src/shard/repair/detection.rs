@@ -1,7 +1,7 @@
 //! From errors of a member's logs to the faults of its replicas.
 
 use super::faults::{announce, clear_fault, set_fault};
-use super::holes::only_replica::{rewrite_incomplete, set_damage_aside};
+use super::holes::only_replica::{rewrite, rewrite_incomplete};
 use super::steps::take_offline;
 use crate::partition::{Gaps, Partition, Verdict};
 use crate::shard::failure::{dir_failed, dir_of};
@@ -229,7 +229,7 @@ async fn verify(shard: &Rc<Shard>, id: TopicIdPartition, Range { start: offset, 
     // The damage would stop all uploads, and the disk would fill.
     if gap_end.is_none()
         && is_only_copy_to_upload(shard, &partition, offset)
-        && set_damage_aside(shard, &partition, vec![offset]).await
+        && rewrite(shard, &partition, vec![offset], None).await
     {
         return;
     }

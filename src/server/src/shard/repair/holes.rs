@@ -63,6 +63,8 @@ struct Repairer {
     added_segment: Cell<Option<Offset>>,
     /// The last segment that looks compacted.
     last_compacted: Cell<Option<Offset>>,
+    /// For the repair of one segment whose file was put back.
+    put_back_size: Option<u32>,
 }
 
 /// Does nothing while a repair of the partition runs.
@@ -92,6 +94,7 @@ impl Repairer {
             initial_bytes: partition.with_log(|log| log.size_bytes()),
             added_segment: Cell::new(None),
             last_compacted: Cell::new(None),
+            put_back_size: None,
         }
     }
 
@@ -302,8 +305,9 @@ impl Repairer {
     }
 
     async fn repair(&self, base: Offset) -> Result<(), Obstacle> {
-        let (segment, is_active) =
+        let (mut segment, is_active) =
             self.partition()?.with_log(|log| (log.repair_segment(base), log.active_base() <= base));
+        self.put_back_size.inspect(|size| segment.use_put_back_file(*size));
         let segment = &Arc::new(Mutex::new(segment));
         while !self.on(segment, SegmentRepair::survey).await? {}
         let partition = self.partition()?;

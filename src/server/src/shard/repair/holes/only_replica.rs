@@ -1,13 +1,17 @@
 //! What a repair does for a partition's only replica, whose holes nobody can fill.
 
-use super::{Repairer, resume_compaction};
+use super::{RETRY_FACTOR, Repairer, resume_compaction};
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::repair::decisions::Obstacle;
 use crate::shard::replicas::{Job, WarningKind, report_loss};
-use corelog_base::Offset;
+use corelog_base::{Offset, TopicIdPartition};
 use corelog_log::gaps::GapHistory;
+use corelog_ring::{fs, runtime};
 use std::rc::Rc;
+use std::time::Duration;
+
+const PUT_BACK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Writes the segments from `offset` on again whose files are missing or short. A read also needs the
 /// transaction indexes of later segments. True if there were any, and that is done.
@@ -15,20 +19,57 @@ pub async fn rewrite_incomplete(shard: &Rc<Shard>, partition: &Partition, offset
     let (mut next, mut incomplete) = (offset, Vec::new());
     while next < partition.written_offset() && !shard.is_stopping() {
         let segment = partition.with_log(|log| log.repair_segment(next));
-        let at = std::mem::replace(&mut next, segment.end());
+        let (at, known) = (std::mem::replace(&mut next, segment.end()), (segment.known.base, segment.known.size));
         if partition.disk().run_read(move || segment.has_all_files()).await.is_ok_and(|has_all| !has_all) {
-            incomplete.push(at);
+            incomplete.push(known);
         }
         next = next.max(at.plus(1));
     }
-    !incomplete.is_empty() && set_damage_aside(shard, partition, incomplete).await
+    let bases = Vec::from_iter(incomplete.iter().map(|(base, _)| *base));
+    let is_done = !bases.is_empty() && rewrite(shard, partition, bases, None).await;
+    let (id, compacted_before) = (partition.id, partition.with_log(|log| log.gaps().compacted_before));
+    for (shard, segment) in incomplete.into_iter().filter(|_| is_done).map(|it| (shard.clone(), it)) {
+        runtime::spawn_background(async move {
+            let check = move |owner| load_if_put_back(owner, id, segment, compacted_before);
+            while let (begun, Ok(true)) = (shard.now().mono, shard.call(shard.placement.owner_of(&id), check).await) {
+                runtime::sleep(PUT_BACK_CHECK_INTERVAL.max(shard.now().mono.since(begun) * RETRY_FACTOR)).await;
+            }
+        })
+        .detach();
+    }
+    is_done
 }
 
-/// Keeps the intact batches of the segments with `offsets`, and moves the rest to a stray log. True if
-/// that is done.
-pub async fn set_damage_aside(shard: &Rc<Shard>, partition: &Partition, mut offsets: Vec<Offset>) -> bool {
+/// Loads a lost segment once its file has the old `size` again, so that no unfinished copy is replaced. False once it is loaded,
+/// has expired, or a compaction may have removed the tombstones of its keys.
+async fn load_if_put_back(
+    shard: Rc<Shard>,
+    id: TopicIdPartition,
+    (base, size): (Offset, u32),
+    compacted_before: Offset,
+) -> bool {
+    let Some(partition) = shard.partition(&id).filter(|_| !shard.is_stopping()) else { return false };
+    let is_lost = partition.with_log(|log| {
+        let known = log.repair_segment(base).known;
+        known.base == base && known.size < size && log.gaps().compacted_before == compacted_before
+    });
+    let file = partition.file_of(base);
+    if is_lost && partition.disk().run(move || fs::len(&file)).await.is_ok_and(|len| len == u64::from(size)) {
+        rewrite(&shard, &partition, vec![base], Some(size)).await;
+    }
+    is_lost
+}
+
+/// Keeps the intact batches of the segments with `offsets`, and moves the rest to a stray log. True if that is done.
+pub async fn rewrite(
+    shard: &Rc<Shard>,
+    partition: &Partition,
+    mut offsets: Vec<Offset>,
+    put_back_size: Option<u32>,
+) -> bool {
     let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::Repair) else { return false };
-    let is_done = matches!(Repairer::new(shard, partition, lease).round(&mut offsets).await, Ok((None, _)));
+    let repairer = Repairer { put_back_size, ..Repairer::new(shard, partition, lease) };
+    let is_done = matches!(repairer.round(&mut offsets).await, Ok((None, _)));
     if is_done {
         shard.shared.log_warnings.clear(WarningKind::Repair, &partition.id);
         drop(partition.update_gaps(GapHistory::forget_sizes).await);
