@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from harness import paths
 from harness.clients import kcat
 from harness.cluster import CORELOG, wait_for
 from harness.coordinators import TRANSACTIONS, TransactionalProducer, is_stable
@@ -121,6 +122,26 @@ def test_segments_that_are_put_back_after_their_deletion_are_served_as_in_kafka(
         assert [offsets(broker, topic) for topic in ("expired", "purged")] == [[0, 1, 2, 3], [4]]
         broker.stop()
     assert (broker.data / "expired-0/leader-epoch-checkpoint").read_text().splitlines()[2] == "0 0"
+
+
+def test_no_restore_brings_back_a_key_that_was_deleted_before_the_policy_changed(make_broker):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    node.create_topic("t", [[1]], cleanup_policy="compact")
+    # An empty value is a tombstone.
+    write = lambda line: run(kcat(broker, "-P", "-t", "t", "-Z", "-K", ":"), input=line + "\n")
+    for key in ("first", "damaged", "early", "late", "kept"):
+        write(f"{key}:{key}-value")
+    broker.kill()
+    (segment,) = broker.data.glob("t-0/*.log")
+    flip_bit(segment, segment.read_bytes().index(b"damaged-value"))
+    (stray,) = broker.start().data.glob("*-stray")
+    words = ["--override", f"log.dirs={broker.data}", "--restore", stray, "--topic", "t", "--bootstrap-server", broker.address]
+    restore = lambda: run([paths.CORELOG, "stray-logs", *words]).out
+    write("early:")
+    configure(node, "t", "cleanup.policy", "delete")
+    assert "Restored 2 records" in restore()
+    write("late:")
+    assert "Restored 0 records" in restore()
 
 
 def test_a_transaction_that_holds_up_compaction_for_too_long_is_reported(make_broker):

@@ -61,6 +61,21 @@ def test_a_restore_leaves_out_deleted_records_unless_it_is_asked_for_them(damage
         assert list(read(damaged, topic).values()) == VALUES[first:]
 
 
+def test_a_second_restore_adds_only_what_the_first_left_out(damaged):
+    broker = damaged.broker
+    restore = lambda *flags: stray_logs(broker, "--restore", *broker.data.glob("*-stray"), "--topic", "copy", "--bootstrap-server", broker.address, *flags).out
+    assert damaged.produce("t", [b"new"] * 5) == 0
+    delete_records(damaged, "t", 7)
+    damaged.create_topic("copy", [[1]])
+    assert "Restored 3 records" in restore()
+    assert "3 that an earlier run restored" in restore()
+    assert "Restored 3 records" in restore("--include-deleted")
+    assert list(read(damaged, "copy").values()) == VALUES[7:] + VALUES[4:7]
+    damaged.ask(20, 5, TopicNames=["copy"], TimeoutMs=30000)
+    damaged.create_topic("copy", [[1]])
+    assert "Restored 3 records" in restore()
+
+
 @pytest.mark.parametrize("reason", ["log_start", "replica_deleted"])
 def test_a_stray_log_goes_when_a_user_deletes_its_records(damaged, reason):
     if reason == "log_start":

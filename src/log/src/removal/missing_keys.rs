@@ -121,6 +121,12 @@ impl MissingKeys {
         self.keys.values().filter(|(stray, current)| is_missing(stray, *current)).map(|(it, _)| it.offset.plus(1)).max()
     }
 
+    /// Whether the partition's last record of `key` is a tombstone that may be newer than the stray log's records.
+    pub fn is_deleted(&self, key: &[u8]) -> bool {
+        let Some(((stray, Some(last)), (first, _))) = self.keys.get(key).zip(self.first) else { return false };
+        last.is_tombstone && (last.leader_epoch > stray.leader_epoch || last.offset >= first)
+    }
+
     /// Whether the stray record at `offset` is still the latest of its key. Producing it again then overwrites no newer value and
     /// undoes no deletion.
     pub fn is_latest(&self, key: &[u8], offset: Offset, tombstones_removed_before: Offset) -> bool {

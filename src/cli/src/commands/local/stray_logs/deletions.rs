@@ -18,8 +18,9 @@ use std::path::Path;
 #[derive(Default)]
 pub(super) struct Deletions {
     log_start: Offset,
-    /// For a compacted topic, with the offset before which its tombstones may be gone.
-    keys: Option<(MissingKeys, Offset)>,
+    keys: MissingKeys,
+    /// For a compacted topic: the offset before which its tombstones may be gone.
+    removed_before: Option<Offset>,
 }
 
 impl Deletions {
@@ -31,12 +32,10 @@ impl Deletions {
         // Truncated records are older than all that the partition has from their first offset on.
         let is_passed = log_start > Offset::ZERO && first.as_ref().is_some_and(|it| it.offsets.start <= log_start);
         if stray.cause == Cause::Truncation && is_passed {
-            return Ok(Self { log_start: Offset(i64::MAX), keys: None });
+            return Ok(Self { log_start: Offset(i64::MAX), ..Self::default() });
         }
         let gaps = GapHistory::read(log)?.with_checkpoint(checkpoint(CLEANED)?);
-        if gaps.compacted_before == Offset::ZERO && !is_compacted(&stray.partition.topic, config)? {
-            return Ok(Self { log_start, keys: None });
-        }
+        let is_table = gaps.compacted_before > Offset::ZERO || is_compacted(&stray.partition.topic, config)?;
         // The partition may have used these offsets again, so retention may have taken a later tombstone.
         let has_expired = stray.cause == Cause::Damage && first.is_some_and(|it| it.offsets.start < log_start);
         // A log that may differ has itself missed tombstones.
@@ -44,15 +43,21 @@ impl Deletions {
         let removed_before = if may_lack_any { Offset(i64::MAX) } else { gaps.tombstones_removed_before };
         let log = ComparedLog { dir: log.to_owned(), start: log_start, is_replicated: false, compacted: Some(gaps) };
         let mut comparison = Comparison::open(&stray.files, log)?;
-        comparison.keys.lift_memory_limit();
+        if is_table {
+            comparison.keys.lift_memory_limit();
+        }
         while comparison.step(u64::MAX)?.is_none() {}
         comparison.keys.forget_keys_of_open_transactions();
-        Ok(Self { log_start, keys: Some((comparison.keys, removed_before)) })
+        Ok(Self { log_start, keys: comparison.keys, removed_before: is_table.then_some(removed_before) })
     }
 
     pub fn contains(&self, offset: Offset, key: Option<&[u8]>) -> bool {
-        let by_key = self.keys.as_ref().zip(key);
-        offset < self.log_start || by_key.is_some_and(|((keys, removed), key)| !keys.is_latest(key, offset, *removed))
+        // A topic that is not compacted now may have been, so its tombstones count too.
+        let is_outdated = |key| match self.removed_before {
+            Some(removed_before) => !self.keys.is_latest(key, offset, removed_before),
+            None => self.keys.is_deleted(key),
+        };
+        offset < self.log_start || key.is_some_and(is_outdated)
     }
 }
 

@@ -1,6 +1,7 @@
 //! `corelog stray-logs`. It runs beside the node, which never serves these files.
 
 mod deletions;
+mod history;
 mod remote;
 mod restore;
 

@@ -1,6 +1,7 @@
 //! Produces the records of a stray log again. Their offsets may have been used since, so they cannot go back into the files.
 
 use super::deletions::Deletions;
+use super::history::History;
 use super::{about, failed};
 use crate::client::offsets::EARLIEST;
 use crate::client::producer::{NewRecord, Producer, ProducerConfig};
@@ -62,7 +63,7 @@ pub struct Target {
 pub fn run(stray: &StrayLog, config: &Config, target: &Target, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     let properties = target.command_config.as_deref().map(connect::load).transpose()?.unwrap_or_default();
     let options = Options::of(target.bootstrap_server.as_deref().unwrap_or_default(), "stray-logs", &properties)?;
-    let (mut cluster, topic) = (Cluster::new(options), target.topic.as_deref().unwrap_or_default());
+    let (mut cluster, topic) = (Cluster::new(options.clone()), target.topic.as_deref().unwrap_or_default());
     let producer_config = ProducerConfig::of(&properties)?;
     let dirs = stray.path.parent().into_iter().chain(config.log_dirs.iter().map(PathBuf::as_path));
     let live = dirs.map(|dir| dir.join(stray.partition.to_string())).find(|path| fs::exists(path));
@@ -99,7 +100,8 @@ pub fn run(stray: &StrayLog, config: &Config, target: &Target, streams: &mut Str
         (outcomes(&stray.files).map_err(unreadable)?, LogBatches::open(&stray.files).map_err(unreadable)?);
     // The application may have another partitioner, and its tombstones would then miss the restored records.
     let partition = usize::try_from(stray.partition.partition).ok().filter(|_| is_to_own_topic);
-    let (mut restored, mut present, mut uncommitted, mut deleted) = (0, 0, 0, 0);
+    let mut history = History::read(&stray.files, Cluster::new(options), topic)?;
+    let (mut restored, mut present, mut uncommitted, mut deleted, mut repeated) = (0, 0, 0, 0, 0);
     while let Some(batch) = batches.next_from(Offset::ZERO).map_err(unreadable)? {
         let header = batch
             .header
@@ -113,17 +115,37 @@ pub fn run(stray: &StrayLog, config: &Config, target: &Target, streams: &mut Str
         } else if header.is_transactional() && outcome.is_none_or(|(_, is_committed)| !is_committed) {
             uncommitted += count;
         } else {
-            let sent = send(&mut producer, (topic, partition), &batches.read(&batch).map_err(unreadable)?, &deletions)?;
-            (restored, deleted) = (restored + sent, deleted + count - sent);
+            let is_wanted = |offset, key: Option<&[u8]>| {
+                if history.contains(offset) {
+                    repeated += 1;
+                } else if deletions.contains(offset, key) {
+                    deleted += 1;
+                } else {
+                    restored += 1;
+                    history.add(offset);
+                    return true;
+                }
+                false
+            };
+            send(&mut producer, (topic, partition), &batches.read(&batch).map_err(unreadable)?, is_wanted)?;
+            if producer.buffered() > BUFFERED_BYTES_MAX {
+                flush(&mut producer, &mut history)?;
+            }
         }
     }
-    flush(&mut producer)?;
+    flush(&mut producer, &mut history)?;
     writeln!(
         streams.document(),
         "Restored {restored} records to {topic}. Left out: {present} that {} has, and {uncommitted} without a commit marker. The \
          stray log stays until you drop it.",
         stray.partition
     )?;
+    if repeated > 0 {
+        writeln!(streams.document(), "Also left out: {repeated} that an earlier run restored to {topic}.")?;
+    }
+    if let Some(error) = history.error {
+        writeln!(streams.document(), "Cannot record this restore, so another one would write duplicates: {error}")?;
+    }
     if deleted > 0 {
         writeln!(
             streams.document(),
@@ -163,21 +185,19 @@ fn outcomes(dir: &Path) -> io::Result<BTreeMap<(ProducerId, Offset), bool>> {
     Ok(outcomes)
 }
 
-/// Returns how many records were sent.
 fn send(
     producer: &mut Producer,
     (topic, partition): (&str, Option<usize>),
     batch: &[u8],
-    deletions: &Deletions,
-) -> Result<i64, ToolError> {
-    let (batch, mut sent) = (BatchView::parse(batch).map_err(failed)?, 0);
+    mut is_wanted: impl FnMut(Offset, Option<&[u8]>) -> bool,
+) -> Result<(), ToolError> {
+    let batch = BatchView::parse(batch).map_err(failed)?;
     let (header, body) = (batch.header(), batch.unpacked(DECOMPRESSED_BYTES_MAX).map_err(failed)?);
     for record in Records::new(&body, header.count()) {
         let record = record.map_err(failed)?;
-        if deletions.contains(header.base_offset().plus(record.offset_delta.into()), record.key) {
+        if !is_wanted(header.base_offset().plus(record.offset_delta.into()), record.key) {
             continue;
         }
-        sent += 1;
         let headers =
             record.headers.iter().map(|(name, value)| (String::from_utf8_lossy(name).into(), value.map(Vec::from)));
         let copy = NewRecord {
@@ -193,11 +213,13 @@ fn send(
             if header.is_log_append_time() { header.max_timestamp() } else { created },
         )?;
     }
-    if producer.buffered() > BUFFERED_BYTES_MAX { flush(producer).map(|()| sent) } else { Ok(sent) }
+    Ok(())
 }
 
-fn flush(producer: &mut Producer) -> Result<(), ToolError> {
+fn flush(producer: &mut Producer, history: &mut History) -> Result<(), ToolError> {
     producer.flush()?;
     drop(producer.written());
-    producer.failures().pop().map_or(Ok(()), |failure| Err(failure.error.into()))
+    producer.failures().pop().map_or(Ok(()), |failure| Err(failure.error))?;
+    history.save();
+    Ok(())
 }
