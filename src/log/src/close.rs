@@ -30,7 +30,7 @@ impl Log {
     pub fn close(self) -> io::Result<Closed> {
         let (closed, loose) = self.finish()?;
         loose.sync()?;
-        loose.remove_journal_marker()?;
+        loose.journal_marker.as_deref().map_or(Ok(()), disk::delete_auxiliary)?;
         Ok(closed)
     }
 
@@ -109,11 +109,6 @@ impl Loose {
             Some(dir) => sync_all(&self.written, &self.paths, Some(dir), self.created),
             None => Ok(()),
         }
-    }
-
-    /// After the sync, the log no longer needs the journal. Blocking.
-    fn remove_journal_marker(&self) -> io::Result<()> {
-        self.journal_marker.as_deref().map_or(Ok(()), disk::delete_auxiliary)
     }
 }
 

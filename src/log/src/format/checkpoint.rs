@@ -1,5 +1,6 @@
 //! The checkpoint files in a log directory's root (`OffsetCheckpointFile`): one offset per partition, as text.
 
+use crate::format::files::if_found;
 use corelog_base::{Offset, TopicPartition};
 use corelog_ring::fs;
 use std::collections::HashMap;
@@ -43,17 +44,7 @@ impl OffsetCheckpoint {
         self.offsets.iter().map(|(partition, offset)| (partition, *offset))
     }
 
-    /// Forgets a partition.
-    pub fn remove(&mut self, partition: &TopicPartition) {
-        self.offsets.remove(partition);
-    }
-
-    /// How many partitions it has.
-    pub fn len(&self) -> usize {
-        self.offsets.len()
-    }
-
-    /// True when it has none.
+    /// True when it has no partition.
     pub fn is_empty(&self) -> bool {
         self.offsets.is_empty()
     }
@@ -78,18 +69,14 @@ impl OffsetCheckpoint {
             }
             checkpoint.set(TopicPartition::new(shared.clone(), partition), Offset(offset));
         }
-        (checkpoint.len() == count).then_some(checkpoint)
+        (checkpoint.offsets.len() == count).then_some(checkpoint)
     }
 
     /// Reads the file `name` in `dir`. None there is an empty one; a malformed one is reported and counts as empty:
     /// recovery then looks at more than it had to. Blocking.
     pub fn read(dir: &Path, name: &str) -> io::Result<Self> {
         let path = dir.join(name);
-        let bytes = match fs::read(&path) {
-            Ok(bytes) => bytes,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
-            Err(e) => return Err(e),
-        };
+        let bytes = if_found(fs::read(&path))?.unwrap_or_default();
         if bytes.is_empty() {
             return Ok(Self::default()); // as Kafka creates them
         }

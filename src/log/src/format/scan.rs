@@ -89,7 +89,8 @@ impl Scanner {
         if fits {
             self.load(size as usize)?;
         }
-        let sound = !self.check_crc || if fits { self.crc_in_window(size) } else { self.crc_in_pieces(size)? };
+        let sound =
+            !self.check_crc || if fits { starts_with_intact_batch(self.here()) } else { self.crc_in_pieces(size)? };
         if !sound {
             return Ok(Some(Err(Unsound::Corrupt("the checksum does not match"))));
         }
@@ -170,14 +171,6 @@ impl Scanner {
         Ok(())
     }
 
-    fn crc_in_window(&self, size: u32) -> bool {
-        let Some(bytes) = self.here().get(..size as usize) else { return false };
-        if is_legacy(bytes) {
-            return LegacyEntry::parse_checked(bytes).is_ok();
-        }
-        BatchView::parse_checked(bytes).is_ok()
-    }
-
     fn crc_in_pieces(&self, size: u32) -> io::Result<bool> {
         let Some(header) = BatchHeader::of(self.here()).filter(|h| h.magic() == MAGIC_V2) else {
             // An old entry of such a size: rare enough to be read whole.
@@ -198,6 +191,15 @@ impl Scanner {
             at += n as u64;
         }
         Ok(crc == header.crc())
+    }
+}
+
+/// Whether `records` begin with a whole batch that has the right checksum.
+pub fn starts_with_intact_batch(records: &[u8]) -> bool {
+    if is_legacy(records) {
+        LegacyEntry::parse_checked(records).is_ok()
+    } else {
+        BatchView::parse_checked(records).is_ok()
     }
 }
 

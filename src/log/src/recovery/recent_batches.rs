@@ -6,11 +6,11 @@
 
 use crate::format::files::FileKind;
 use crate::format::index::{Entry, OffsetEntry};
+use crate::format::scan::Scanner;
 use crate::producers::Producers;
 use crate::segment::Segment;
 use corelog_base::TimestampMs;
 use corelog_record::BatchHeader;
-use corelog_record::header::{HEADER_LEN, MAGIC_V2};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
 use std::io;
@@ -53,14 +53,8 @@ fn last_positions(index: &Path) -> io::Result<Vec<u64>> {
     Ok(positions.map(|position| u64::from(u32::from_be_bytes(*position))).collect())
 }
 
-fn read_headers(file: &File, mut position: u64, end: u64, count_max: usize) -> io::Result<Vec<BatchHeader>> {
-    let (mut headers, mut bytes) = (Vec::new(), [0; HEADER_LEN]);
-    while position < end && headers.len() < count_max {
-        let read = file.read_at(&mut bytes, position)?;
-        let Some(header) = BatchHeader::of(&bytes[..read]).filter(|header| header.magic() == MAGIC_V2) else { break };
-        let Some(size) = header.size() else { break };
-        position += size as u64;
-        headers.push(*header);
-    }
-    Ok(headers)
+fn read_headers(file: &File, position: u64, end: u64, count_max: usize) -> io::Result<Vec<BatchHeader>> {
+    let mut scanner = Scanner::new(file.clone(), position, end, false).without_read_ahead();
+    let next = || scanner.next().map(|batch| batch?.ok()?.header).transpose();
+    std::iter::from_fn(next).take(count_max).collect()
 }

@@ -16,6 +16,7 @@ use crate::core::Log;
 use crate::format::epochs::Epochs;
 use crate::format::files::{FileKind, if_found, offsets_of};
 use crate::format::intact::IntactBatches;
+pub use crate::format::scan::starts_with_intact_batch;
 use crate::format::snapshot;
 use crate::producers::Producers;
 use crate::reading::walk::place_of;
@@ -25,7 +26,7 @@ use crate::removal::{Cause, Disposal, Reason};
 use crate::segment::{Segment, TxnIndexState};
 use corelog_base::{Now, Offset, TopicPartition};
 use corelog_record::BatchView;
-use corelog_record::legacy::{LegacyEntry, is_legacy};
+use corelog_record::legacy::is_legacy;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
 use std::io;
@@ -465,15 +466,6 @@ impl SegmentRepair {
 /// With fewer free bytes than these, a disk of `total` bytes is short of room.
 pub fn reserve_bytes(total: u64) -> u64 {
     RESERVE_BYTES_MAX.min(total / 10)
-}
-
-/// Whether `records` begin with a whole batch that has the right checksum.
-pub fn starts_with_intact_batch(records: &[u8]) -> bool {
-    if is_legacy(records) {
-        LegacyEntry::parse_checked(records).is_ok()
-    } else {
-        BatchView::parse_checked(records).is_ok()
-    }
 }
 
 /// The offsets of each batch at the start of `records`, up to the first that is cut or damaged.

@@ -34,12 +34,6 @@ pub struct OpenFiles {
 }
 
 impl OpenFiles {
-    fn add(&self, partition: &Rc<Partition>) {
-        if !partition.set_counted(true) {
-            self.holders.borrow_mut().push_back(Rc::downgrade(partition));
-        }
-    }
-
     /// Drops the entries of partitions that have left this core, each of which keeps an allocation.
     pub(in crate::shard) fn forget_closed(&self) {
         self.holders.borrow_mut().retain(|partition| partition.strong_count() > 0);
@@ -70,7 +64,8 @@ impl OpenFiles {
     /// `partition` may have opened files: they count, and idle ones are closed where there are too many.
     pub fn track(&self, shared: &SharedServices, partition: &Rc<Partition>) {
         if !partition.is_counted() && partition.with_log(|log| log.holds_files()) {
-            self.add(partition);
+            partition.set_counted(true);
+            self.holders.borrow_mut().push_back(Rc::downgrade(partition));
         }
         let max = shared.open_files_max;
         if file::open_count() > max {
