@@ -263,14 +263,8 @@ async fn lacks_room(path: PathBuf) -> bool {
 /// Frees a stray log as its replica fetches the same records again. The disk may have no room for both, and then the replica
 /// would never be in sync.
 async fn delete_copied_segments(shard: &Rc<Shard>, stray: &StrayLog) -> Option<()> {
-    let id = id_of(stray)?;
-    let look = shard.call(shard.placement.owner_of(&id), move |owner| async move {
-        let partition = owner.partition(&id).filter(|_| owner.shared.replica_faults.get(&id).is_none())?;
-        flush(owner.clone(), partition.clone()).await;
-        let high_watermark = partition.high_watermark();
-        Some(partition.with_log(|log| (log.shared_dir(), log.durable_offset().min(high_watermark))))
-    });
-    let (log, safe_end) = look.await.ok()??;
+    let HealthyLog { files, replica, .. } = healthy_log(shard, id_of(stray)?, Offset(i64::MAX)).await?;
+    let (log, safe_end) = (files.dir, replica.safe_end);
     while !shard.is_stopping() {
         let (files, log) = (stray.files.clone(), log.clone());
         let delete = Disk::of(&stray.files).run_in_background(move || delete_copied_segment(&files, &log, safe_end));
@@ -280,8 +274,9 @@ async fn delete_copied_segments(shard: &Rc<Shard>, stray: &StrayLog) -> Option<(
     None
 }
 
-/// A replica that is in sync and has no fault.
+/// A replica that has no fault.
 struct HealthyLog {
+    is_in_sync: bool,
     files: ComparedLog,
     generation: u64,
     replica: HealthyReplica,
@@ -289,7 +284,8 @@ struct HealthyLog {
 
 async fn healthy_log(shard: &Rc<Shard>, id: TopicIdPartition, flushed_to: Offset) -> Option<HealthyLog> {
     let look = shard.call(shard.placement.owner_of(&id), move |owner| async move {
-        let partition = owner.partition(&id).filter(|_| !owner.is_stopping())?;
+        let partition =
+            owner.partition(&id).filter(|_| !owner.is_stopping() && owner.shared.replica_faults.get(&id).is_none())?;
         if partition.with_log(|log| log.durable_offset()) < flushed_to {
             flush(owner.clone(), partition.clone()).await;
         }
@@ -298,6 +294,7 @@ async fn healthy_log(shard: &Rc<Shard>, id: TopicIdPartition, flushed_to: Offset
             && (partition.leads().is_some() || partition.follower_lag() == Some(0));
         let high_watermark = partition.high_watermark();
         let log = partition.with_log(|log| HealthyLog {
+            is_in_sync,
             files: ComparedLog {
                 dir: log.dir().to_owned(),
                 start: log.local_start_offset(),
@@ -310,7 +307,7 @@ async fn healthy_log(shard: &Rc<Shard>, id: TopicIdPartition, flushed_to: Offset
                 safe_end: log.durable_offset().min(high_watermark),
             },
         });
-        (is_in_sync && owner.shared.replica_faults.get(&id).is_none()).then_some(log)
+        owner.shared.replica_faults.get(&id).is_none().then_some(log)
     });
     look.await.ok().flatten()
 }
@@ -331,7 +328,7 @@ async fn evidence(
     if stray.cause == Cause::Journal || evidence.reason(stray.cause).is_some() {
         return Some(evidence);
     }
-    let mut log = healthy_log(shard, id, Offset::ZERO).await?;
+    let mut log = healthy_log(shard, id, Offset::ZERO).await.filter(|it| it.is_in_sync)?;
     // Newer values may have superseded the missing records by the next compaction.
     let known = compared.filter(|(_, generation)| log.files.compacted.is_none() || *generation == log.generation);
     if let Some((compared, _)) = known {
@@ -344,7 +341,7 @@ async fn evidence(
         let result = compare(shard, stray.files.clone(), log.files.clone()).await;
         evidence.compared = result.map_or_else(|error| errno::is_of_disk(&error).then_some(Compared::UNREADABLE), Some);
     }
-    let now = healthy_log(shard, id, evidence.compared?.shared_end()).await?;
+    let now = healthy_log(shard, id, evidence.compared?.shared_end()).await.filter(|it| it.is_in_sync)?;
     evidence.replica =
         Some(Some(now.replica).filter(|_| (now.generation, &now.files.dir) == (log.generation, &log.files.dir))?);
     let missing = evidence.compared.filter(Compared::has_missing_records);
