@@ -436,14 +436,6 @@ impl Repairer {
     async fn rewrite(&self, segment: &Segment, may_be_compacted: bool) -> Result<(), Obstacle> {
         let (holes, mut fetched_bytes, mut lost) = (locked(segment).holes.clone(), 0, 0);
         self.check_room(segment, SegmentRepair::missing_room).await?;
-        let end = locked(segment).end();
-        let removed = self.partition()?.with_log(|log| log.removed_start_bytes(end));
-        // Records that no replica has need no room, and readers must not wait for it.
-        if let Err(obstacle) = self.check_room(segment, move |segment| segment.missing_room_for_start(removed)).await
-            && (obstacle != Obstacle::NoRoom || self.has_source(segment, holes.first(), may_be_compacted).await?)
-        {
-            return Err(obstacle);
-        }
         for hole in &holes {
             let (bytes, offsets) = self.fill(segment, hole, may_be_compacted).await?;
             (fetched_bytes, lost) = (fetched_bytes + bytes, lost + offsets);

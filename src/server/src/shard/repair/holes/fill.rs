@@ -36,6 +36,11 @@ impl Repairer {
         let (mut wanted, mut bytes, mut lost) = (hole.offsets.clone(), 0, 0);
         // Asking comes first: most rounds that wait for a replica end here.
         let mut next = self.fetch(segment, hole, &wanted, may_be_compacted).await?;
+        // Records that no replica has need no room, and readers must not wait for it.
+        if next.0.filling.is_some() {
+            let removed = self.partition()?.with_log(|log| log.removed_start_bytes(locked(segment).end()));
+            self.check_room(segment, move |segment| segment.missing_room_for_start(removed)).await?;
+        }
         self.copy_until(segment, Some(hole)).await?;
         let (mut deleted_keys, mut read_from, mut may_lack_marker) = (None, None, false);
         while !wanted.is_empty() {
@@ -111,18 +116,6 @@ impl Repairer {
             report_difference(&self.shard, &partition);
         }
         Ok(())
-    }
-
-    /// Whether any replica has batches for `hole`.
-    pub(super) async fn has_source(
-        &self,
-        segment: &Segment,
-        hole: Option<&Hole>,
-        may_be_compacted: bool,
-    ) -> Result<bool, Obstacle> {
-        let Some(hole) = hole else { return Ok(false) };
-        let (source, _) = self.fetch(segment, hole, &hole.offsets, may_be_compacted).await?;
-        Ok(source.filling.is_some())
     }
 
     /// One hole can stand for many lost segments.
