@@ -226,7 +226,7 @@ def test_a_broker_is_fenced_while_a_frozen_file_system_blocks_one_of_its_cores(d
     try:
         data = [{"Name": "frozen", "PartitionData": [{"Index": on_core, "Records": cluster[1].batches("frozen")[0]}]}]
         with pytest.raises(ConnectionResetError):
-            cluster.ask(0, 9, cluster[1], Acks=1, TimeoutMs=30000, TopicData=data)
+            cluster.ask(0, 9, cluster[1], Acks=-1, TimeoutMs=30000, TopicData=data)
         wait_for(lambda: f"frozen-{on_core}/" in cluster[1].read_log(), "the log names the file", 30)
         wait_for(lambda: cluster.unfenced(cluster[2]) == {2}, "broker 1 is fenced", 60)
         for partition in range(4):
@@ -236,6 +236,25 @@ def test_a_broker_is_fenced_while_a_frozen_file_system_blocks_one_of_its_cores(d
     for partition in range(4):
         cluster.wait_for_isr("frozen", partition=partition)
         cluster.wait_for_equal_replicas("frozen", partition)
+
+
+@pytest.mark.loop_mount
+def test_a_leader_whose_only_disk_freezes_hands_over_what_it_has_acknowledged(disk, make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_log_dir_stall_timeout_ms=2000, broker_session_timeout_ms=3_600_000, **NEVER_LAGS)
+    cluster[1].configure(corelog_shards=1)
+    start_with_disk(cluster, disk).create_topic("t", [[1, 2]])
+    write(cluster, "t", b"before")
+    cluster[2].freeze()
+    # The first may be in the response to the follower's last fetch.
+    assert [cluster.produce("t", [value], acks=1, via=cluster[1]) for value in (b"first", b"second")] == [0, 0]
+    run(["fsfreeze", "--freeze", disk.path])
+    try:
+        assert cluster.produce("t", [b"unwritten"], acks=1, timeout_ms=1, via=cluster[1]) != 0
+        cluster[2].thaw()
+        cluster.wait_for_leader("t", 2, via=cluster[2])
+        assert b"second" in cluster[2].batches("t")[-1]
+    finally:
+        run(["fsfreeze", "--unfreeze", disk.path])
 
 
 def remove(segment, suffixes="*"):

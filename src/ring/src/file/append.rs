@@ -5,6 +5,7 @@
 //! (and on tmpfs, which cannot block) a plain `pwritev` on the shard is taken while the device is healthy; after a second
 //! one that waited over 5 ms the disk's threads do it until their writes are quick again, so that a slow disk stalls no shard.
 //! That leaves the first slow write on the shard, so a node with several disks never takes the risk: see [`isolate_disks`].
+//! Neither does one that a blocked shard would cost records: see [`isolate_disks_until`].
 
 use crate::cold::residency::{KnownResidency, Residency};
 use crate::file::read_failures::ReadFailures;
@@ -19,7 +20,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
-static ARE_DISKS_ISOLATED: AtomicBool = AtomicBool::new(false);
+/// Until when all disks are isolated, on the monotonic clock.
+static ISOLATED_UNTIL: AtomicU64 = AtomicU64::new(NOT_ISOLATED);
+const NOT_ISOLATED: u64 = 0;
+const ALWAYS_ISOLATED: u64 = u64::MAX;
+/// [`ISOLATED_UNTIL`] is raised by this much extra, so that cores rarely write to it.
+const ISOLATION_STEP: Duration = Duration::from_secs(1);
+/// Set by [`isolate_disks`].
+static IS_ISOLATION_AUTOMATIC: AtomicBool = AtomicBool::new(false);
 /// The device that has the metadata log and no log directory, or zero.
 static METADATA_DEVICE: AtomicU64 = AtomicU64::new(0);
 
@@ -29,6 +37,7 @@ pub fn isolate_disks<'a>(dirs: impl Iterator<Item = &'a Path>, metadata_dir: &Pa
     if crate::sim::is_active() {
         return;
     }
+    IS_ISOLATION_AUTOMATIC.store(true, Ordering::Relaxed);
     let device_of = |dir: &Path| Some(dir.metadata().ok()?.dev());
     let mut devices = dirs.filter_map(device_of);
     let first = devices.next();
@@ -41,7 +50,35 @@ pub fn isolate_disks<'a>(dirs: impl Iterator<Item = &'a Path>, metadata_dir: &Pa
 
 /// [`isolate_disks`] whatever the number of devices.
 pub fn isolate_all_disks() {
-    ARE_DISKS_ISOLATED.store(!crate::sim::is_active(), Ordering::Relaxed);
+    if !crate::sim::is_active() {
+        ISOLATED_UNTIL.store(ALWAYS_ISOLATED, Ordering::Relaxed);
+    }
+}
+
+/// [`isolate_all_disks`] at least until `deadline`. It has no effect unless [`isolate_disks`] was called.
+#[inline]
+pub fn isolate_disks_until(deadline: Instant) {
+    if ISOLATED_UNTIL.load(Ordering::Relaxed) < deadline.0 && IS_ISOLATION_AUTOMATIC.load(Ordering::Relaxed) {
+        ISOLATED_UNTIL.fetch_max(deadline.plus(ISOLATION_STEP).0, Ordering::Relaxed);
+    }
+}
+
+/// Resets a deadline that has passed, so that later calls read no clock.
+#[inline]
+fn is_before(deadline: &AtomicU64, now: impl FnOnce() -> Instant) -> bool {
+    match deadline.load(Ordering::Relaxed) {
+        NOT_ISOLATED => false,
+        ALWAYS_ISOLATED => true,
+        until => {
+            now().0 < until
+                || deadline.compare_exchange(until, NOT_ISOLATED, Ordering::Relaxed, Ordering::Relaxed).is_err()
+        }
+    }
+}
+
+#[inline]
+fn are_disks_isolated() -> bool {
+    is_before(&ISOLATED_UNTIL, crate::clock::mono)
 }
 
 /// The ways an append can take.
@@ -66,7 +103,7 @@ impl AppendPath {
     pub fn name(self) -> &'static str {
         match self {
             Self::Ring => "asynchronous write",
-            Self::Plain if ARE_DISKS_ISOLATED.load(Ordering::Relaxed) => "the threads of the disk",
+            Self::Plain if are_disks_isolated() => "the threads of the disk",
             Self::Plain => "pwritev while the device is healthy, else asynchronous write",
         }
     }
@@ -201,7 +238,7 @@ impl Device {
     /// See [`isolate_disks`].
     #[inline]
     pub(crate) fn is_isolated(&self) -> bool {
-        ARE_DISKS_ISOLATED.load(Ordering::Relaxed) || self.number == Some(METADATA_DEVICE.load(Ordering::Relaxed))
+        are_disks_isolated() || self.number == Some(METADATA_DEVICE.load(Ordering::Relaxed))
     }
 
     /// Whether a write of `len` bytes belongs on the disk's threads.
@@ -241,6 +278,14 @@ impl Device {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn isolation_ends_at_its_deadline_and_then_reads_no_clock() {
+        let deadline = AtomicU64::new(100);
+        assert_eq!([99, 100].map(|now| is_before(&deadline, || Instant(now))), [true, false]);
+        assert!(!is_before(&deadline, || unreachable!()));
+        assert!(is_before(&AtomicU64::new(ALWAYS_ISOLATED), || unreachable!()));
+    }
 
     #[test]
     fn a_second_slow_write_sends_the_next_ones_to_kernel_workers_for_a_while() {

@@ -10,6 +10,12 @@ use corelog_base::local::Receiver;
 use corelog_base::{ErrorCode, Instant, Now, Offset};
 use corelog_log::{AppendError, AppendInfo, AppendOrigin, Checked, Verification};
 use corelog_record::{BatchHeader, Compression};
+use corelog_ring::append::isolate_disks_until;
+use std::time::Duration;
+
+/// How long no core writes to a disk after a batch with acks=1. A core that a hung disk blocks serves no follower, so the
+/// failover would lose the batch. By this time the followers have it, or have left the ISR.
+const LEADER_ACK_ISOLATION: Duration = Duration::from_secs(60);
 
 /// An append that is accepted or refused; [`finish`](Self::finish) waits for its acknowledgement.
 pub struct Appending {
@@ -117,6 +123,9 @@ impl Partition {
                 let outcome = outcome(&info);
                 if let (RequiredAcks::Leader, Role::Leader(isr)) = (ask.acks, &mut state.role) {
                     isr.note_leader_ack(required);
+                    if !isr.followers().is_empty() {
+                        isolate_disks_until(now.mono.plus(LEADER_ACK_ISOLATION));
+                    }
                 }
                 // acks=0 waits, too: the next request of the connection finds the records, and a failed write closes it.
                 let deadline = if ask.acks == RequiredAcks::None { Instant(u64::MAX) } else { ask.deadline };
