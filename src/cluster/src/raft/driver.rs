@@ -29,6 +29,18 @@ pub(super) const DELETE_DELAY: Duration = Duration::from_secs(60);
 /// The disk's timeout is split into so many waits. A long step on this core uses up only one, so the disk is not blamed.
 const DISK_WAITS: u32 = 8;
 
+/// Whether its disk keeps a voter from following the leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum VoterDisk {
+    /// It does not.
+    #[default]
+    Healthy,
+    /// A write has not completed.
+    Stalled,
+    /// A write lacks space. That does not pass by itself.
+    Full,
+}
+
 /// The node on which the observer or the quorum runs.
 pub trait QuorumHost {
     /// A new connection to a controller.
@@ -40,8 +52,8 @@ pub trait QuorumHost {
     /// The disk holds up the observer, or no longer does.
     fn set_stalled(&self, _is_stalled: bool) {}
     /// This voter's disk has stalled, or has recovered. A stalled voter reports no leader, even if one is active.
-    /// Its broker may follow `other_voters` meanwhile. There are none for a full disk, which does not recover by itself.
-    fn set_voter_stalled(&self, _is_stalled: bool, _other_voters: Vec<Node>) {}
+    /// Its broker may follow `other_voters` meanwhile.
+    fn set_voter_disk(&self, _disk: VoterDisk, _other_voters: Vec<Node>) {}
     /// True once after the node at the leader's address has denied being the leader. The observer's own connection may be
     /// from before the address changed hands.
     fn take_leader_refusal(&self) -> bool {

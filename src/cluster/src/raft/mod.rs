@@ -9,7 +9,7 @@ mod observer;
 mod quorum;
 mod replica;
 
-pub use driver::{Driver, ObserverError, QuorumHost};
+pub use driver::{Driver, ObserverError, QuorumHost, VoterDisk};
 pub use in_memory::follow_in_memory;
 pub use observer::ObserverConfig;
 pub use quorum::{Quorum, QuorumConfig, QuorumStatus};

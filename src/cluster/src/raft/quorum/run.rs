@@ -2,8 +2,8 @@
 
 use super::{Quorum, convert, outbound};
 use crate::peer::{Cause, Connection, Node, PeerError, before};
-use crate::raft::QuorumHost;
 use crate::raft::replica::{Body, Event, NOBODY, Request, RequestId, Response, VoterSet};
+use crate::raft::{QuorumHost, VoterDisk};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, Offset};
 use corelog_config::SecurityProtocol;
 use corelog_metadata::StoreError;
@@ -33,7 +33,7 @@ struct Reported {
     standing_since: Option<Instant>,
     recovery_warned_at: Option<Instant>,
     is_disk_stalled: bool,
-    is_held_up: bool,
+    disk: VoterDisk,
 }
 
 impl Quorum {
@@ -190,11 +190,15 @@ impl Quorum {
         let otherwise = if state.replica.is_superseded() { SUPERSEDED } else { "no leader is elected yet" };
         let why_none = || state.last_error.clone().unwrap_or_else(|| otherwise.into());
         let leader = state.replica.live_leader().as_ref().map(convert::node).ok_or_else(why_none);
-        let is_held_up = state.replica.is_held_up();
-        let voters = (is_held_up && !state.replica.is_disk_full()).then(|| state.replica.other_voters());
+        let disk = match (state.replica.is_held_up(), state.replica.is_disk_full()) {
+            (false, _) => VoterDisk::Healthy,
+            (true, false) => VoterDisk::Stalled,
+            (true, true) => VoterDisk::Full,
+        };
+        let voters = (disk != VoterDisk::Healthy).then(|| state.replica.other_voters());
         drop(guard);
-        if std::mem::replace(&mut reported.is_held_up, is_held_up) != is_held_up {
-            host.set_voter_stalled(is_held_up, voters.iter().flatten().map(convert::node).collect());
+        if std::mem::replace(&mut reported.disk, disk) != disk {
+            host.set_voter_disk(disk, voters.iter().flatten().map(convert::node).collect());
         }
         let is_new_leader = reported.leader.as_ref() != Some(&leader);
         if is_new_leader {

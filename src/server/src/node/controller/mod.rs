@@ -11,7 +11,7 @@ use super::startup::{self, Startup};
 use crate::shard::cluster::controller_connection;
 use crate::shard::{Ending, Shard, take_controller_image};
 use corelog_cluster::peer::{Connection, Node};
-use corelog_cluster::raft::{Endpoint, Quorum, QuorumConfig, QuorumHost};
+use corelog_cluster::raft::{Endpoint, Quorum, QuorumConfig, QuorumHost, VoterDisk};
 use corelog_metadata::loader::Loader;
 use corelog_metadata::store::{self, Peeked};
 use corelog_metadata::{MetadataImage, MetadataRecord};
@@ -28,7 +28,7 @@ pub enum QuorumEvent {
     /// Committed metadata.
     Committed(Arc<MetadataImage>),
     /// Whether its disk keeps the controller from following the leader, and the voters that the broker may follow instead.
-    Stalled(bool, Vec<Node>),
+    Disk(VoterDisk, Vec<Node>),
     /// The last event.
     Stopped(Result<(), String>),
 }
@@ -128,8 +128,8 @@ impl QuorumHost for Controller {
         self.tell_broker(QuorumEvent::Committed(image));
     }
 
-    fn set_voter_stalled(&self, is_stalled: bool, other_voters: Vec<Node>) {
-        self.tell_broker(QuorumEvent::Stalled(is_stalled, other_voters));
+    fn set_voter_disk(&self, disk: VoterDisk, other_voters: Vec<Node>) {
+        self.tell_broker(QuorumEvent::Disk(disk, other_voters));
     }
 
     async fn until_closing(&self) {

@@ -7,6 +7,7 @@ use crate::node::stalled_dirs::{DiskProbes, Stall, set_stalled, watch_blocked_wr
 use crate::shard::replication::has_session_expired;
 use crate::shard::{CONTROLLER, ShardIndex};
 use corelog_base::{BrokerId, Offset};
+use corelog_cluster::raft::VoterDisk;
 use corelog_log::directories::dir::LogDir;
 use corelog_metadata::{MetadataDelta, MetadataImage};
 use corelog_ring::runtime;
@@ -187,8 +188,13 @@ impl Watcher {
     /// Whether the node's own voter has stalled while the quorum goes on. Without a quorum no leadership can move, so the
     /// broker keeps serving.
     fn is_voter_left_behind(&mut self) -> bool {
-        let Member { shard, config, blockage, is_voter_stalled, follows_other_voters, .. } = &*self.member;
-        let is_stalled = is_voter_stalled.get() && !follows_other_voters.get();
+        let Member { shard, config, blockage, voter_disk, follows_other_voters, .. } = &*self.member;
+        let is_stalled = match voter_disk.get() {
+            VoterDisk::Healthy => false,
+            VoterDisk::Stalled => !follows_other_voters.get(),
+            // It follows the other voters only so that the active controller hears its request to be fenced.
+            VoterDisk::Full => true,
+        };
         let (shared, now) = (&shard.shared, shard.now().mono);
         let has_lasted = self.voter.count(!is_stalled) >= self.limit;
         let is_heard =

@@ -28,6 +28,7 @@ use corelog_base::Uuid;
 use corelog_base::local::Event;
 use corelog_cluster::health::InternalTopicFactors;
 use corelog_cluster::peer::Node;
+use corelog_cluster::raft::VoterDisk;
 use corelog_cluster::raft::{Driver, ObserverConfig};
 use corelog_config::MemberConfig;
 use corelog_log_dirs::{self as storage, member::Checkpoints};
@@ -66,9 +67,9 @@ struct Member {
     unwritable_dirs: RefCell<BTreeSet<Uuid>>,
     /// This node's own disk or controller keeps it from following the metadata.
     is_metadata_stalled: Cell<bool>,
-    /// The disk of this combined node's controller has stalled.
-    is_voter_stalled: Cell<bool>,
-    /// Meanwhile the broker gets its metadata from the active controller.
+    /// The disk of this combined node's controller.
+    voter_disk: Cell<VoterDisk>,
+    /// While that is stalled or full, the broker gets its metadata from the active controller.
     follows_other_voters: Cell<bool>,
     blockage: Arc<disks::Blockage>,
 }
@@ -108,7 +109,7 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         changed: Event::default(),
         unwritable_dirs: RefCell::default(),
         is_metadata_stalled: Cell::new(false),
-        is_voter_stalled: Cell::new(false),
+        voter_disk: Cell::default(),
         follows_other_voters: Cell::new(false),
         blockage: Arc::default(),
     });

@@ -1,4 +1,4 @@
-//! The broker of a combined node has its metadata from its own controller, or from the other voters while that one's disk hangs.
+//! The broker of a combined node has its metadata from its own controller, or from the other voters while that one's disk hangs or is full.
 
 use super::Member;
 use crate::node::controller::QuorumEvent;
@@ -34,8 +34,8 @@ async fn take_events(member: &Rc<Member>, mut events: Receiver<QuorumEvent>) {
                 }
             }
             QuorumEvent::Committed(image) => commit_if_newer(member, &image),
-            QuorumEvent::Stalled(is_stalled, voters) => {
-                member.is_voter_stalled.set(is_stalled);
+            QuorumEvent::Disk(disk, voters) => {
+                member.voter_disk.set(disk);
                 if let Some(task) = in_memory.take() {
                     task.cancel().await;
                     member.follows_other_voters.set(false);

@@ -6,6 +6,7 @@ use crate::shard::cluster::controller_connection;
 use crate::shard::cluster::membership::BrokerState;
 use corelog_cluster::peer::{Connection, Node};
 use corelog_cluster::raft::QuorumHost;
+use corelog_cluster::raft::VoterDisk;
 use corelog_log_dirs::takeover;
 use corelog_metadata::{MetadataDelta, MetadataImage};
 use std::rc::Rc;
@@ -78,7 +79,7 @@ impl Member {
     /// Tells the heartbeat thread where to send. With a stalled voter the broker keeps its session, so that it can stop
     /// acknowledging records before it is fenced.
     pub(super) fn direct_heartbeats(&self) {
-        let is_of_use = self.facts().active_controller.is_some() || self.is_voter_stalled.get();
+        let is_of_use = self.facts().active_controller.is_some() || self.voter_disk.get() != VoterDisk::Healthy;
         // The thread ends before the observer.
         let _ = self.controller_changes.send(self.last_controller.borrow().clone().filter(|_| is_of_use));
     }
