@@ -6,7 +6,7 @@ import re
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import confluent_kafka
 import pytest
@@ -262,6 +262,38 @@ def test_a_replica_on_a_failed_disk_is_rebuilt_and_a_rack_is_given_up(make_clust
     assert "--allow-fewer-racks" in tool(cluster, "node drain 2", 1).err
     assert "No consumer group can start" in tool(cluster, "node drain 2 --allow-fewer-racks").err
     assert set(replica_counts(cluster)) == {1, 3}
+
+
+@pytest.mark.loop_mount
+def test_an_active_controller_whose_only_disk_fills_is_not_healed(make_disk: Callable[[int], LoopFs], make_cluster: Callable[..., Cluster]) -> None:
+    settings = {"corelog_balancer_mode": "auto", "corelog_balancer_heal_after_ms": 15_000, "corelog_log_dir_stall_timeout_ms": 2000, **SETTINGS}
+    cluster, disks = make_cluster(CORELOG, CORELOG, CORELOG, controllers=0, **settings), {id: make_disk(48) for id in (1, 2, 3)}
+    for node in [node.combine() for node in cluster.brokers]:
+        node.log_dirs = [disks[node.id].path / "data"]
+    for node in cluster.brokers:
+        node.start(wait=False)
+    cluster.quorum()
+    full = cluster.start().active_controller()
+    other, _ = (node for node in cluster.brokers if node is not full)
+    cluster.create_topic("t", [[full.id, other.id]])
+    padding = [{"Name": REPLICAS, "Value": ",".join(f"{n}:9" for n in range(1, 4000))}]
+
+    def is_fenced() -> bool:
+        # Again and again, because the node releases its reserve.
+        with open(disks[full.id].path / "filler", "ab", buffering=0) as file, pytest.raises(OSError):
+            while True:
+                file.write(bytes(1024))
+        padding[0]["Value"] += ",0:9"
+        with suppress(OSError):
+            cluster.ask(44, 1, other, timeout=2, Resources=[{"ResourceType": 2, "ResourceName": "t", "Configs": padding}])
+        return full.id not in cluster.unfenced(via=other)
+
+    wait_for(is_fenced, "it is fenced")
+    described = lambda: ours("balancer", "status", "--bootstrap-server", other.address, script=False).out
+    wait_for(lambda: f"Broker {full.id} gets no replicas or leaderships: it is fenced at its own request" in described(), described)
+    assert cluster.partitions("t", via=other)[0].replicas == [full.id, other.id]
+    (disks[full.id].path / "filler").unlink()
+    cluster.wait_for_isr("t")
 
 
 def test_no_command_overlooks_a_topic_that_acls_hide(make_cluster: Callable[..., Cluster]) -> None:

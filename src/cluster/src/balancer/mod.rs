@@ -23,7 +23,7 @@ pub use markers::{Marker, Markers, Move, Reason};
 pub use plan::{DISK_MARGIN_PERCENT, Plan, PlannedMove};
 pub use reports::{REPORTED_LOGS_MAX, Report, Reports};
 pub use status::{Obstacle, State, status_request};
-pub use view::{Broker, Disk, Doubt, Partition, Usage, View};
+pub use view::{Broker, Disk, Ineligibility, Partition, Usage, View};
 
 use corelog_base::invariants::{self, Violation, require};
 use corelog_base::{Instant, TopicPartition};
@@ -197,14 +197,15 @@ impl Balancer {
         let stalls = self.running.recent_stalls(config, now).filter(|it| it.reason == Reason::Load);
         goals.stalled_topics.extend(stalls.map(|it| it.partition.topic.to_string()));
         let running = view.brokers.iter().filter(|(_, broker)| broker.is_up);
-        obstacles.extend(running.filter_map(|(id, broker)| Some(Obstacle::Doubted(*id, broker.doubt.clone()?))));
+        obstacles
+            .extend(running.filter_map(|(id, broker)| Some(Obstacle::Ineligible(*id, broker.ineligibility.clone()?))));
         if !is_unasked && !is_requested {
             return goals;
         }
         let down = Vec::from_iter(self.outages.down().filter(|id| !drains.contains_key(id)));
         for &id in &down {
-            if view.brokers.get(&id).is_some_and(|it| it.doubt == Some(Doubt::SelfFenced)) {
-                obstacles.push(Obstacle::Doubted(id, Doubt::SelfFenced));
+            if view.brokers.get(&id).is_some_and(|it| it.ineligibility == Some(Ineligibility::FencedOnRequest)) {
+                obstacles.push(Obstacle::Ineligible(id, Ineligibility::FencedOnRequest));
                 continue;
             }
             let heal_after = config.heal_after.filter(|_| is_unasked).ok_or(Obstacle::Down(id));
@@ -234,7 +235,8 @@ impl Balancer {
         obstacles.extend(foreign.map(|(at, _)| Obstacle::Reassigning(at.clone())));
         let is_settled =
             is_requested || self.outages.changed_within(config.interval * SETTLING_INTERVALS, now).is_none();
-        let awaits_broker = staying().any(|(id, it)| it.doubt.is_some() && (is_requested || holders.contains(id)));
+        let awaits_broker =
+            staying().any(|(id, it)| it.ineligibility.is_some() && (is_requested || holders.contains(id)));
         goals.evens_out = down.is_empty() && !awaits_broker && foreign.is_none() && is_settled;
         goals
     }

@@ -55,9 +55,10 @@ impl PlannedMove {
     /// is replaced at once and admits a replica early. As a target, it joins the ISR before its copy is on disk.
     pub(super) fn endangered_by(&self, view: &View) -> Option<i32> {
         let (Move { from, to, .. }, partition) = (self.what.clone(), &view.partitions[&self.what.partition]);
-        let is_thin = self.what.copies() && partition.isr.iter().filter(|id| **id != from).count() < STAYING_MIN;
-        let leader = view.pinned_leader(partition).filter(|id| is_thin || *id != self.after[0]);
-        leader.or((is_thin && partition.isr.contains(&from) && view.lacks_handover(to)).then_some(to))
+        let has_few_replicas =
+            self.what.copies() && partition.isr.iter().filter(|id| **id != from).count() < STAYING_MIN;
+        let leader = view.pinned_leader(partition).filter(|id| has_few_replicas || *id != self.after[0]);
+        leader.or((has_few_replicas && partition.isr.contains(&from) && view.lacks_handover(to)).then_some(to))
     }
 
     /// What keeps it from starting on `partition` as that is now.

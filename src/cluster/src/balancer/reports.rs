@@ -1,7 +1,7 @@
 //! The load that brokers report in their heartbeats.
 
 use super::planner::BYTES_MAX;
-use super::view::{Disk, Doubt, View};
+use super::view::{Disk, Ineligibility, View};
 use corelog_base::{BrokerId, Instant, TopicPartition, Uuid};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::messages::extended::broker_heartbeat_request::LogDirLoad;
@@ -70,14 +70,14 @@ impl Reports {
     }
 
     /// The cluster with its load.
-    pub fn view(&mut self, image: &MetadataImage, doubts: BTreeMap<i32, Doubt>) -> View {
+    pub fn view(&mut self, image: &MetadataImage, ineligible: BTreeMap<i32, Ineligibility>) -> View {
         self.0.retain(|id, it| {
             image.broker(*id).is_some_and(|broker| !broker.fenced && broker.epoch == it.last.broker_epoch)
         });
         let mut view = View::of_image(image);
-        let unmeasured = self.missing(image).map(|id| (id.0, Doubt::Unmeasured));
-        for (id, doubt) in unmeasured.chain(doubts) {
-            view.brokers.entry(id).and_modify(|broker| broker.doubt = Some(doubt));
+        let unmeasured = self.missing(image).map(|id| (id.0, Ineligibility::Unmeasured));
+        for (id, ineligibility) in unmeasured.chain(ineligible) {
+            view.brokers.entry(id).and_modify(|broker| broker.ineligibility = Some(ineligibility));
         }
         let name = |topic: &Uuid, index: i32| Some(TopicPartition::new(image.topic_by_id(topic)?.name.clone(), index));
         for (id, history) in &self.0 {

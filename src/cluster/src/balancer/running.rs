@@ -3,7 +3,7 @@
 use super::markers::{Marker, Move, Reason};
 use super::outages::Outages;
 use super::status::Obstacle;
-use super::view::{Doubt, View};
+use super::view::{Ineligibility, View};
 use super::{Changes, SETTLING_INTERVALS};
 use corelog_base::{Instant, TopicPartition};
 use corelog_config::{BalancerConfig, BalancerMode};
@@ -140,7 +140,11 @@ impl RunningMoves {
             };
             let room = view.brokers.get(&own.to).and_then(|target| target.room(config.disk_percent_max.midpoint(100)));
             let downtime = outages.downtime(own.to, now);
-            if !view.brokers.get(&own.to).is_some_and(|it| matches!(it.doubt, Some(Doubt::Unreachable(_)))) {
+            if !view
+                .brokers
+                .get(&own.to)
+                .is_some_and(|it| matches!(it.ineligibility, Some(Ineligibility::Unreachable(_))))
+            {
                 progress.reached_at = now;
             }
             let has_lost_target = drains.contains_key(&own.to)

@@ -2,7 +2,7 @@
 
 use super::markers::{Move, Reason};
 use super::planner::NoTarget;
-use super::view::{Doubt, Usage, View};
+use super::view::{Ineligibility, Usage, View};
 use corelog_base::TopicPartition;
 use corelog_config::BalancerConfig;
 use corelog_protocol::messages::extended::ListPartitionReassignmentsRequest;
@@ -91,7 +91,7 @@ pub enum Obstacle {
     )]
     NoShare(i32, i64, Usage),
     #[error("Broker {0} gets no replicas or leaderships: {1}.")]
-    Doubted(i32, Doubt),
+    Ineligible(i32, Ineligibility),
     #[error(
         "Broker {0} has {1} replica(s) on a failed disk. Replace it. In mode auto they are rebuilt elsewhere after corelog.balancer.heal.after.ms."
     )]

@@ -32,7 +32,7 @@ pub struct Broker {
     pub is_cordoned: bool,
     /// Its online log directories; empty if it has not reported them.
     pub disks: Vec<Disk>,
-    pub doubt: Option<Doubt>,
+    pub ineligibility: Option<Ineligibility>,
     /// It is known to run Apache Kafka or an older release, whose moves and elections can lose records.
     pub lacks_handover: bool,
     /// Its own [`THROTTLED_RATE`], which comes before the default.
@@ -41,11 +41,11 @@ pub struct Broker {
 
 /// Why a running broker gets no replicas and leaderships.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Doubt {
+pub enum Ineligibility {
     #[error("no other broker has reached it yet")]
     Unconfirmed,
     #[error(
-        "brokers {0:?} cannot reach it at an address of its own. Check its advertised.listeners, certificate and firewall, or stop it"
+        "brokers {0:?} cannot reach it at an address of its own. If it runs, check its advertised.listeners, certificate and firewall, or stop it"
     )]
     Unreachable(Vec<i32>),
     #[error(
@@ -53,9 +53,9 @@ pub enum Doubt {
     )]
     ClientAddress,
     #[error(
-        "it had itself fenced, as for a full or stalled disk, so its replicas are not rebuilt. Run `corelog doctor` there, or `corelog node drain`"
+        "it is fenced at its own request, as during log recovery or for a full or stalled disk, so its replicas are not rebuilt. Run `corelog doctor` there, or `corelog node drain`"
     )]
-    SelfFenced,
+    FencedOnRequest,
     #[error("it has not reported its disks yet. If that lasts, check whether one hangs")]
     Unmeasured,
     #[error("it does not answer this command. Check its advertised.listeners")]
@@ -129,14 +129,14 @@ impl Broker {
             epoch: broker.epoch,
             is_cordoned: broker.cordoned_log_dirs.as_ref().is_some_and(has_all),
             disks: Vec::new(),
-            doubt: None,
+            ineligibility: None,
             lacks_handover: !broker.hands_over(),
             throttled_rate: None,
         }
     }
 
     pub fn takes_replicas(&self) -> bool {
-        self.is_up && !self.is_cordoned && self.doubt.is_none()
+        self.is_up && !self.is_cordoned && self.ineligibility.is_none()
     }
 
     /// Of the disk that decides [`Self::room`].
@@ -194,10 +194,8 @@ impl View {
     /// Without sizes and traffic.
     pub fn of_image(image: &MetadataImage) -> Self {
         let partition = |state: &PartitionRegistration| {
-            // `LOST` stands for a full or stalled disk or a repair, all of which pass.
             let has_failed = |id: &&BrokerId| {
-                let dir = state.directory_of(**id);
-                dir != Uuid::LOST && image.broker(**id).is_some_and(|it| it.is_active() && !it.is_online(dir))
+                image.broker(**id).is_some_and(|it| it.is_active() && it.has_lost_disk(state.directory_of(**id)))
             };
             Partition {
                 failed: state.replicas.iter().filter(has_failed).map(|id| id.0).collect(),

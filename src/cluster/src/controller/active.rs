@@ -7,6 +7,7 @@ use super::draft::Draft;
 use super::partitions::{elections, handover};
 use super::recovery::{Recovery, Timeouts};
 use super::{ControllerConfig, Decision, LocalNode, QuorumView, Refusal, delegation_tokens, features};
+use crate::balancer::Ineligibility;
 use corelog_base::{BrokerId, ErrorCode, Instant, Now};
 use corelog_config::failover::SESSION_WAIT_MIN;
 use corelog_metadata::features::{ELR_VERSION, METADATA_VERSION_DEFAULT, METADATA_VERSION_TRANSACTIONS};
@@ -14,6 +15,7 @@ use corelog_metadata::image::METADATA_VERSION;
 use corelog_metadata::{MetadataImage, MetadataRecord};
 use corelog_protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use corelog_protocol::messages::*;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Time between two ticks beyond this means that the controller itself did not run, and could read no heartbeats.
@@ -29,13 +31,15 @@ pub struct ActiveController {
     sessions: Sessions,
     /// The server tells it of the brokers' connections.
     pub crashes: CrashDetector,
-    pub reachability: Reachability,
+    reachability: Reachability,
     pub avoided_leaders: AvoidedLeaders,
     recovery: Recovery,
     last_tick: Instant,
     preferred_election: Periodic,
     unclean_election: Periodic,
     handover_requests: Periodic,
+    /// Where [`handover::repeat_requests`] goes on.
+    next_handover: usize,
     token_expiry: Periodic,
     no_op: Periodic,
 }
@@ -68,6 +72,7 @@ impl ActiveController {
             preferred_election: periodic(config.preferred_election_interval),
             unclean_election: periodic(config.unclean_election_interval),
             handover_requests: periodic(Some(handover::REPEAT_INTERVAL)),
+            next_handover: 0,
             token_expiry: periodic(config.token_expiry_interval),
             no_op: periodic(config.no_op_interval),
             config,
@@ -93,7 +98,7 @@ impl ActiveController {
         self.recover(&mut draft, now.mono);
         self.unclean_election.run(now, || elections::elect_unclean_leaders(&mut draft));
         self.handover_requests.run(now, || {
-            handover::repeat_requests(&mut draft);
+            handover::repeat_requests(&mut draft, &mut self.next_handover);
             true
         });
         self.preferred_election.run(now, || elections::elect_preferred_leaders(&mut draft));
@@ -185,6 +190,20 @@ impl ActiveController {
     pub fn expects_log_ends(&mut self, image: &MetadataImage, now: Now) -> bool {
         self.recovery.follow(image, now.mono);
         self.recovery.expects_answers()
+    }
+
+    /// What the balancer has to know beyond the metadata.
+    pub fn ineligible_brokers(&self, image: &MetadataImage, now: Instant) -> BTreeMap<i32, Ineligibility> {
+        let mut brokers = self.reachability.ineligible(image);
+        // These may have asked an earlier controller. Their heartbeats show that they are not dead.
+        let running = image.brokers().filter(|it| it.fenced && self.sessions.is_alive(it, now));
+        brokers.extend(running.map(|it| (it.id.0, Ineligibility::FencedOnRequest)));
+        brokers
+    }
+
+    /// The brokers to which most of their peers have failed to connect.
+    pub fn unreachable_brokers(&self) -> Vec<BrokerId> {
+        self.avoided_leaders.unreachable.iter().copied().collect()
     }
 
     /// The brokers that partitions without a leader wait for, each with the number of these.

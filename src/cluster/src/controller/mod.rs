@@ -42,6 +42,7 @@ pub use topics::auto_create::{InternalTopics, creatable};
 pub use topics::create_partitions::create_partitions;
 pub use topics::create_topics::{TopicContext, create_topics};
 pub use topics::delete_topics::delete_topics;
+pub use topics::placement::Unresponsive;
 
 use corelog_base::{BrokerId, ErrorCode, TopicIdPartition};
 use corelog_metadata::{BrokerRegistration, MetadataImage, MetadataRecord, PartitionRegistration};

@@ -30,6 +30,7 @@ struct Node {
     loader: Loader,
     config: Config,
     draws: u8,
+    unreachable: Vec<BrokerId>,
     mode: Mode,
 }
 
@@ -43,6 +44,7 @@ impl Node {
             loader: Loader::default(),
             config: Config::from_overrides(overrides).unwrap(),
             draws: 0,
+            unreachable: Vec::new(),
             mode: Mode::Standalone,
         };
         let version = FeatureLevelRecord { name: "metadata.version".into(), feature_level: 30 };
@@ -86,7 +88,7 @@ impl Node {
             defaults: &self.config.log_defaults,
             quota: &MutationQuota::Unlimited,
             mode: self.mode,
-            hung_dirs: &[],
+            unresponsive: Unresponsive { dirs: &[], brokers: &self.unreachable },
         };
         let draws = &mut self.draws;
         let mut random = || {
@@ -103,7 +105,14 @@ impl Node {
         let assignments = assignments.map(|all| all.into_iter().map(assignment).collect());
         let topic = CreatePartitionsTopic { name: name.into(), count, assignments };
         let request = CreatePartitionsRequest { topics: vec![topic], ..Default::default() };
-        let decision = create_partitions(self.image(), &request, 0, Mode::Standalone, &[], &MutationQuota::Unlimited);
+        let decision = create_partitions(
+            self.image(),
+            &request,
+            0,
+            Mode::Standalone,
+            Unresponsive::default(),
+            &MutationQuota::Unlimited,
+        );
         self.apply(decision.records);
         decision.response[0].error_code
     }
@@ -347,7 +356,14 @@ fn partitions_beyond_the_limit_of_a_request_are_not_placed() {
             assignments: None,
         });
         let request = CreatePartitionsRequest { topics: topics.into(), ..Default::default() };
-        let decision = create_partitions(node.image(), &request, 0, Mode::Standalone, &[], &MutationQuota::Unlimited);
+        let decision = create_partitions(
+            node.image(),
+            &request,
+            0,
+            Mode::Standalone,
+            Unresponsive::default(),
+            &MutationQuota::Unlimited,
+        );
         assert_eq!(decision.response.iter().map(|result| result.error_code).collect::<Vec<_>>(), [0, 44, 0]);
         let Some(MetadataRecord::Partition(last)) = decision.records.last() else { panic!("no partition") };
         last.directories.clone()

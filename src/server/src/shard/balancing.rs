@@ -61,10 +61,10 @@ impl Balancing {
         let (mut state, mut asked_all_at) = (Box::<(Balancer, Reports)>::default(), None);
         loop {
             let reconfigured = self.reconfigured.listen();
-            let observed = shard.control.decide(|active, image, _| {
-                Decision::unchanged((Arc::new(image.clone()), active.reachability.doubts(image)))
+            let observed = shard.control.decide(|active, image, at| {
+                Decision::unchanged((Arc::new(image.clone()), active.ineligible_brokers(image, at.now.mono)))
             });
-            let (image, doubts) = observed.await?;
+            let (image, ineligible) = observed.await?;
             let (own, all) = image.broker_configs(node.id);
             let (config, markers) =
                 (LiveSettings::new(&shard.shared.config, &own, &all).balancer, Markers::of_image(&image));
@@ -88,7 +88,7 @@ impl Balancing {
             (step, state) = runtime::blocking_in_background(move || {
                 let (balancer, reports) = &mut *state;
                 received.into_iter().for_each(|(broker, report)| reports.add(broker, report));
-                (balancer.step(&reports.view(&seen, doubts), &config, began), state)
+                (balancer.step(&reports.view(&seen, ineligible), &config, began), state)
             })
             .await;
             self.wanted.borrow_mut().extend(state.1.missing(&image));

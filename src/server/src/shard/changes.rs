@@ -6,7 +6,7 @@
 use super::maintenance::disk_full::metadata_dir_full;
 use super::{Ending, Shard, ShardIndex, call_all, removal};
 use corelog_base::local::{self, Lock};
-use corelog_base::{ErrorCode, Now, Offset};
+use corelog_base::{BrokerId, ErrorCode, Now, Offset};
 use corelog_cluster::controller::Decision;
 use corelog_metadata::store::{MetadataLog, StoreError};
 use corelog_metadata::{MetadataDelta, MetadataImage};
@@ -42,11 +42,13 @@ pub struct Circumstances {
     pub next_offset: Offset,
     /// Randomness, for ids.
     pub random: fn() -> [u8; 16],
+    /// The brokers that their peers cannot connect to.
+    pub unreachable_brokers: Vec<BrokerId>,
 }
 
 impl Circumstances {
     pub(super) fn new(now: Now, next_offset: Offset) -> Self {
-        Self { now, next_offset, random }
+        Self { now, next_offset, random, unreachable_brokers: Vec::new() }
     }
 }
 

@@ -109,7 +109,11 @@ impl Control {
         self.queue_time.record(now.mono.since(clock::turn_began()));
         let circumstances = Circumstances::new(now, quorum.end_offset());
         let decision = match &mut *self.active.borrow_mut() {
-            Some((_, active)) => decide(active, &quorum.latest_image(), &circumstances),
+            Some((_, active)) => {
+                let circumstances =
+                    Circumstances { unreachable_brokers: active.unreachable_brokers(), ..circumstances };
+                decide(active, &quorum.latest_image(), &circumstances)
+            }
             None => return Err(ErrorCode::NotController),
         };
         let unclean_elections = count_unclean_elections(&quorum.latest_image(), &decision.records);

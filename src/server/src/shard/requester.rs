@@ -3,7 +3,7 @@
 use super::changes::change_metadata;
 use super::{Shard, SharedServices};
 use corelog_base::ErrorCode;
-use corelog_cluster::controller::{Mode, TopicContext, create_topics};
+use corelog_cluster::controller::{Mode, TopicContext, Unresponsive, create_topics};
 use corelog_cluster::peer::envelope::Origin;
 use corelog_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use corelog_protocol::messages::create_topics_response::CreatableTopicResult;
@@ -42,8 +42,9 @@ pub async fn create_topics_for(
         let shared = shard.shared.clone();
         let created = change_metadata(shard, move |image, circumstances| {
             let defaults = &shared.topic_defaults(image);
-            let (policy, hung_dirs) = (&shared.config.topics, &shared.hung_dir_ids());
-            let context = TopicContext { policy, defaults, quota: &quota, mode: Mode::Standalone, hung_dirs };
+            let (policy, dirs) = (&shared.config.topics, &shared.hung_dir_ids());
+            let unresponsive = Unresponsive { dirs, brokers: &[] };
+            let context = TopicContext { policy, defaults, quota: &quota, mode: Mode::Standalone, unresponsive };
             create_topics(image, &request, context, &mut || (circumstances.random)())
         });
         created.await?

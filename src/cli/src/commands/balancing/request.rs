@@ -7,7 +7,8 @@ use crate::commands::print::json;
 use clap::{Args, value_parser};
 use corelog_base::TopicPartition;
 use corelog_cluster::balancer::{
-    Balancer, BalancerStatus, DISK_MARGIN_PERCENT, Doubt, Marker, Markers, Move, Obstacle, Plan, Reason, State, View,
+    Balancer, BalancerStatus, DISK_MARGIN_PERCENT, Ineligibility, Marker, Markers, Move, Obstacle, Plan, Reason, State,
+    View,
 };
 use corelog_config::{BalancerConfig, BalancerMode};
 use corelog_ring::clock;
@@ -135,7 +136,9 @@ impl Request {
                         Some(format!("Broker {id} is drained. Run `corelog node drain {id} --cancel` first."))
                     }
                     broker if broker.is_cordoned => Some(format!("Broker {id} is cordoned (cordoned.log.dirs).")),
-                    broker if broker.disks.is_empty() => Some(Obstacle::Doubted(id, Doubt::Silent).to_string()),
+                    broker if broker.disks.is_empty() => {
+                        Some(Obstacle::Ineligible(id, Ineligibility::Silent).to_string())
+                    }
                     broker => (broker.room(percent)? < 0 || gets_nothing(id))
                         .then(|| Obstacle::NoShare(id, percent, broker.usage(percent)).to_string()),
                 });
@@ -242,7 +245,10 @@ fn step_locally(
 ) -> Result<BalancerStatus, ToolError> {
     let mut view = observe::view(&mut session.cluster)?;
     // This controller collects no reports from peers, so the command's own connection is the evidence.
-    view.brokers.values_mut().filter(|it| it.disks.is_empty()).for_each(|it| it.doubt = Some(Doubt::Silent));
+    view.brokers
+        .values_mut()
+        .filter(|it| it.disks.is_empty())
+        .for_each(|it| it.ineligibility = Some(Ineligibility::Silent));
     let (balancer, config) = match local {
         Some(running) => running,
         None => {

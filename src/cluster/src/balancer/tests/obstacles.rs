@@ -9,12 +9,12 @@ fn broker(model: &mut Model, id: i32) -> &mut Broker {
 #[test]
 fn a_broker_gets_nothing_until_it_is_reached_and_a_request_waits_for_that() {
     let mut model = Model::new("----", 1).with_partitions(12, 2, 3);
-    broker(&mut model, 4).doubt = Some(Doubt::Unconfirmed);
+    broker(&mut model, 4).ineligibility = Some(Ineligibility::Unconfirmed);
     assert_eq!(model.run(20), 0);
     model.view.markers.0.insert(Marker::Rebalance);
     assert_eq!((model.run(20), model.view.markers.has(&Marker::Rebalance)), (0, true));
-    model.expect(&Obstacle::Doubted(4, Doubt::Unconfirmed));
-    broker(&mut model, 4).doubt = None;
+    model.expect(&Obstacle::Ineligible(4, Ineligibility::Unconfirmed));
+    broker(&mut model, 4).ineligibility = None;
     model.run(60);
     assert!(model.bytes(4) > 0 && &*model.status.state == "idle");
 }
@@ -103,10 +103,10 @@ fn the_estimate_uses_the_targets_own_rate() {
 }
 
 #[test]
-fn a_broker_that_had_itself_fenced_is_not_healed() {
+fn a_broker_that_had_itfenced_on_request_is_not_healed() {
     let mut model = Model::new("----", 1).with_partitions(2, 2, 2);
     let fenced = broker(&mut model, 2);
-    (fenced.is_up, fenced.doubt) = (false, Some(Doubt::SelfFenced));
+    (fenced.is_up, fenced.ineligibility) = (false, Some(Ineligibility::FencedOnRequest));
     assert_eq!(model.run(4 * HEAL_TICKS), 0);
-    model.expect(&Obstacle::Doubted(2, Doubt::SelfFenced));
+    model.expect(&Obstacle::Ineligible(2, Ineligibility::FencedOnRequest));
 }

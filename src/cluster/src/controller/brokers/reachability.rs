@@ -1,7 +1,7 @@
 //! Which brokers the others can connect to. Heartbeats and fetches say nothing about a broker's advertised address.
 
 use super::crashes::Incarnation;
-use crate::balancer::Doubt;
+use crate::balancer::Ineligibility;
 use corelog_base::BrokerId;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::messages::extended::BrokerHeartbeatRequest;
@@ -24,7 +24,7 @@ pub struct Reachability {
     /// The latest of each unfenced broker.
     reports: BTreeMap<BrokerId, Vec<PeerContact>>,
     /// These were in service, and asked to be fenced without shutting down.
-    self_fenced: BTreeSet<BrokerId>,
+    fenced_on_request: BTreeSet<BrokerId>,
 }
 
 #[derive(Default)]
@@ -44,11 +44,11 @@ impl Reachability {
     pub(crate) fn heartbeat(&mut self, image: &MetadataImage, request: &BrokerHeartbeatRequest, was_unfenced: bool) {
         let id = BrokerId(request.broker_id);
         if request.want_shut_down {
-            self.self_fenced.remove(&id);
+            self.fenced_on_request.remove(&id);
         } else if request.want_fence && was_unfenced {
-            self.self_fenced.insert(id);
+            self.fenced_on_request.insert(id);
         }
-        self.self_fenced.retain(|id| image.broker(*id).is_some_and(|it| it.fenced));
+        self.fenced_on_request.retain(|id| image.broker(*id).is_some_and(|it| it.fenced));
         self.reports.insert(id, request.peers.iter().take(CONTACTS_MAX).cloned().collect());
         self.reports.retain(|id, _| image.broker(*id).is_some_and(|it| !it.fenced));
     }
@@ -82,17 +82,22 @@ impl Reachability {
         own.filter(move |it| is_possible && !it.is_reached).map(|it| it.broker_id)
     }
 
-    /// What the balancer has to know beyond the metadata.
-    pub fn doubts(&self, image: &MetadataImage) -> BTreeMap<i32, Doubt> {
+    /// The brokers that get no replicas, as far as heartbeats have said so.
+    pub(crate) fn ineligible(&self, image: &MetadataImage) -> BTreeMap<i32, Ineligibility> {
         let mut all = self.witnesses(image);
         // Java brokers and older releases send no reports.
         for (id, _) in image.live_brokers().filter(|it| it.hands_over()).flat_map(|it| probed_by(image, it.id)) {
             all.entry(id).or_default();
         }
-        let mut doubts = BTreeMap::from_iter(self.with_wrong_client_address().map(|id| (id, Doubt::ClientAddress)));
-        let doubt = |failed: Vec<i32>| if failed.is_empty() { Doubt::Unconfirmed } else { Doubt::Unreachable(failed) };
-        doubts.extend(all.into_iter().filter(|(_, it)| !it.have_reached()).map(|(id, it)| (id.0, doubt(it.failed))));
-        doubts.extend(self.self_fenced.iter().map(|id| (id.0, Doubt::SelfFenced)));
-        doubts
+        let mut ineligible =
+            BTreeMap::from_iter(self.with_wrong_client_address().map(|id| (id, Ineligibility::ClientAddress)));
+        let ineligibility = |failed: Vec<i32>| {
+            if failed.is_empty() { Ineligibility::Unconfirmed } else { Ineligibility::Unreachable(failed) }
+        };
+        ineligible.extend(
+            all.into_iter().filter(|(_, it)| !it.have_reached()).map(|(id, it)| (id.0, ineligibility(it.failed))),
+        );
+        ineligible.extend(self.fenced_on_request.iter().map(|id| (id.0, Ineligibility::FencedOnRequest)));
+        ineligible
     }
 }

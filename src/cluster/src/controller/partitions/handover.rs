@@ -27,19 +27,24 @@ impl Draft {
     }
 }
 
-/// Asks the leaders again that have not answered, and those whose request a snapshot has dropped.
-pub fn repeat_requests(draft: &mut Draft) {
+/// Asks the leaders again that have not answered, and those whose request a snapshot has dropped. The partitions take turns,
+/// from the position `next` among those that wait, so that leaders that never answer hold up no others.
+pub fn repeat_requests(draft: &mut Draft, next: &mut usize) {
     if draft.image().imbalanced_partition_count() == 0 && !draft.avoided_leaders.has_logs() {
         return;
     }
     let before = draft.image().clone();
     let waiting =
         before.partitions().filter(|(_, it)| it.handover_requested.0 || it.removing_replicas.contains(&it.leader));
+    let mut waiting = Vec::from_iter(waiting);
+    *next = next.checked_rem(waiting.len()).unwrap_or(0);
+    waiting.rotate_left(*next);
     let limit = draft.record_count() + REPEATS_PER_RUN_MAX;
     for (id, partition) in waiting {
         if draft.record_count() >= limit {
             break;
         }
+        *next += 1;
         let is_changed = draft.change_partition(id, |change| change.election = Election::Clean);
         if !is_changed && partition.handover_requested.0 && hands_over(&before, partition.leader) {
             draft.request_handover(id);

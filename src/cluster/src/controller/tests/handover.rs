@@ -3,9 +3,9 @@
 use super::quorum::{Cluster, dirs, registration};
 use super::*;
 use corelog_metadata::features::{LEADER_HANDOVER, METADATA_VERSION_DEFAULT};
-use corelog_protocol::messages::ElectLeadersRequest;
 use corelog_protocol::messages::broker_registration_request::Feature;
 use corelog_protocol::messages::extended::broker_heartbeat_request::DifferingLog;
+use corelog_protocol::messages::{ElectLeadersRequest, PartitionChangeRecord};
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new(4, METADATA_VERSION_DEFAULT);
@@ -119,4 +119,27 @@ fn another_target_replaces_a_partial_copy_at_once() {
         assert_eq!(cluster.partition().replicas, [target, 1].map(BrokerId));
         assert_eq!(cluster.partition().adding_replicas, [BrokerId(target)]);
     }
+}
+
+#[test]
+fn leaders_that_never_answer_do_not_keep_others_from_being_asked_again() {
+    let mut cluster = cluster();
+    let assignments = Vec::from_iter((0..1500).map(|index| (index, &[1, 2][..])));
+    assert_eq!(cluster.node.create(vec![assigned("many", &assignments)])[0].0, 0);
+    let topic_id = cluster.node.image().topic_by_name("many").unwrap().id;
+    let change = |partition_id| PartitionChangeRecord { topic_id, partition_id, ..Default::default() };
+    let directories = vec![dirs(2)[0], dirs(1)[0]];
+    let reorder = |index| PartitionChangeRecord {
+        replicas: Some(vec![2, 1]),
+        directories: Some(directories.clone()),
+        ..change(index)
+    };
+    cluster.node.apply((0..1500).flat_map(|index| [reorder(index).into(), change(index).into()]).collect());
+    let epochs = |cluster: &Cluster| {
+        let partitions = &cluster.node.image().topic_by_name("many").unwrap().partitions;
+        Vec::from_iter(partitions.values().map(|it| it.partition_epoch))
+    };
+    let before = epochs(&cluster);
+    cluster.pass(20, &[1, 2, 3, 4]);
+    assert!(epochs(&cluster).iter().zip(&before).all(|(after, before)| after > before));
 }

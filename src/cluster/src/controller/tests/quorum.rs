@@ -38,7 +38,8 @@ impl Cluster {
     /// Unfenced brokers 1 to `brokers`, and a partition `t-0` on 1, 2 and 3 that needs two in-sync replicas.
     pub fn new(brokers: i32, metadata_version: i16) -> Self {
         let config = Config::from_overrides(&[("min.insync.replicas", "2")]).unwrap();
-        let mut node = Node { loader: Loader::default(), config, draws: 0, mode: Mode::Quorum };
+        let mut node =
+            Node { loader: Loader::default(), config, draws: 0, unreachable: Vec::new(), mode: Mode::Quorum };
         let now = Now { mono: Instant(1 << 50), ..Now::default() };
         let levels = [("metadata.version", metadata_version), (ELR_VERSION, i16::from(metadata_version >= 23))];
         let config = ControllerConfig::of(&node.config, "cluster");

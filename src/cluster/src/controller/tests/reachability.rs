@@ -1,14 +1,22 @@
 //! A broker that its peers cannot reach leads only if no other can.
 
 use super::quorum::Cluster;
-use crate::balancer::Doubt;
+use super::topic;
+use crate::balancer::Ineligibility;
+use crate::controller::{ActiveController, ControllerConfig};
+use corelog_base::BrokerId;
 use corelog_metadata::features::METADATA_VERSION_DEFAULT;
 use corelog_protocol::messages::ElectLeadersRequest;
 use corelog_protocol::messages::extended::broker_heartbeat_request::PeerContact;
+use std::collections::BTreeSet;
 
 fn report(cluster: &mut Cluster, witness: i32, broker_id: i32, is_reached: bool) {
     let contact = PeerContact { broker_id, broker_epoch: cluster.epoch(broker_id), is_reached };
     cluster.beat(witness, |it| it.peers = vec![contact]);
+}
+
+fn ineligible_brokers(cluster: &Cluster) -> Vec<(i32, Ineligibility)> {
+    cluster.controller.ineligible_brokers(cluster.node.image(), cluster.now.mono).into_iter().collect()
 }
 
 #[test]
@@ -46,22 +54,49 @@ fn a_reassignment_keeps_the_leader_until_a_successor_is_reached() {
 }
 
 #[test]
-fn a_client_address_is_doubted_only_if_another_broker_reaches_its_own() {
+fn a_client_address_is_ineligible_only_if_another_broker_reaches_its_own() {
     let mut cluster = Cluster::new(4, METADATA_VERSION_DEFAULT);
     report(&mut cluster, 4, 4, false);
-    for (is_reached, doubted) in [(false, vec![]), (true, vec![(4, Doubt::ClientAddress)])] {
+    for (is_reached, ineligible) in [(false, vec![]), (true, vec![(4, Ineligibility::ClientAddress)])] {
         report(&mut cluster, 1, 1, is_reached);
-        assert_eq!(Vec::from_iter(cluster.controller.reachability.doubts(cluster.node.image())), doubted);
+        assert_eq!(ineligible_brokers(&cluster), ineligible);
         assert!(cluster.controller.avoided_leaders.unreachable.is_empty());
     }
 }
 
 #[test]
-fn a_broker_that_has_itself_fenced_is_told_from_one_that_shuts_down() {
+fn a_broker_that_asks_to_be_fenced_is_told_from_one_that_shuts_down() {
     let mut cluster = Cluster::new(4, METADATA_VERSION_DEFAULT);
     cluster.beat(4, |it| (it.want_fence, it.want_shut_down) = (true, true));
-    for (want_fence, doubted) in [(true, vec![(3, Doubt::SelfFenced)]), (false, vec![])] {
+    for (want_fence, ineligible) in [(true, vec![(3, Ineligibility::FencedOnRequest)]), (false, vec![])] {
         cluster.beat(3, |it| it.want_fence = want_fence);
-        assert_eq!(Vec::from_iter(cluster.controller.reachability.doubts(cluster.node.image())), doubted);
+        assert_eq!(ineligible_brokers(&cluster), ineligible);
+    }
+}
+
+#[test]
+fn a_new_controller_takes_a_fenced_broker_for_dead_only_without_its_heartbeats() {
+    let mut cluster = Cluster::new(4, METADATA_VERSION_DEFAULT);
+    cluster.beat(3, |it| it.want_fence = true);
+    let config = ControllerConfig::of(&cluster.node.config, "cluster");
+    cluster.controller = ActiveController::activate(config, cluster.node.image(), Vec::new(), cluster.now).response;
+    assert_eq!(ineligible_brokers(&cluster), []);
+    cluster.beat(3, |it| it.want_fence = true);
+    assert_eq!(ineligible_brokers(&cluster), [(3, Ineligibility::FencedOnRequest)]);
+    cluster.pass(10, &[1, 2, 4]);
+    assert_eq!(ineligible_brokers(&cluster), []);
+}
+
+#[test]
+fn a_new_topic_gets_an_unreachable_broker_only_as_a_follower_that_it_cannot_do_without() {
+    let mut cluster = Cluster::new(4, METADATA_VERSION_DEFAULT);
+    for (unreachable, factor, leaders, holders) in [(1, 3, 3, 3), (1, 4, 3, 4), (4, 1, 4, 4)] {
+        cluster.node.unreachable = (1..=unreachable).map(BrokerId).collect();
+        let name = format!("t-{unreachable}-{factor}");
+        assert_eq!(cluster.node.create(vec![topic(&name, 12, factor)])[0].0, 0);
+        let partitions = &cluster.node.image().topic_by_name(&name).unwrap().partitions;
+        let leading = BTreeSet::from_iter(partitions.values().map(|it| it.leader.0));
+        let holding = BTreeSet::from_iter(partitions.values().flat_map(|it| &it.replicas).map(|id| id.0));
+        assert_eq!((leading, holding), ((5 - leaders..=4).collect(), (5 - holders..=4).collect()), "{name}");
     }
 }

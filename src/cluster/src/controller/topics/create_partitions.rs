@@ -1,8 +1,8 @@
 //! CreatePartitions (`ReplicationControlManager.createPartitions`).
 
-use super::placement::Placer;
+use super::placement::{Placer, Unresponsive};
 use crate::controller::{Decision, Mode, RECORDS_PER_REQUEST_MAX, Refusal};
-use corelog_base::{ErrorCode, Uuid};
+use corelog_base::ErrorCode;
 use corelog_metadata::{MetadataImage, MetadataRecord};
 use corelog_protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use corelog_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -15,14 +15,14 @@ pub fn create_partitions(
     request: &CreatePartitionsRequest,
     seed: u64,
     mode: Mode,
-    hung_dirs: &[Uuid],
+    unresponsive: Unresponsive<'_>,
     quota: &MutationQuota,
 ) -> Decision<Vec<CreatePartitionsTopicResult>> {
     let mut seen = HashSet::new();
     let twice: BTreeSet<&str> =
         request.topics.iter().map(|topic| &*topic.name).filter(|name| !seen.insert(*name)).collect();
     let (mut records, mut results) = (Vec::new(), Vec::new());
-    let mut placer = Placer::new(image, seed, mode, hung_dirs);
+    let mut placer = Placer::new(image, seed, mode, unresponsive);
     for name in &twice {
         results.push(result(name, Some(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))));
     }

@@ -1,6 +1,6 @@
 //! CreateTopics (`ReplicationControlManager.createTopics`).
 
-use super::placement::Placer;
+use super::placement::{Placer, Unresponsive};
 use super::topic_config::{config_records, overrides};
 use crate::controller::{Decision, Mode, RECORDS_PER_REQUEST_MAX, Refusal};
 use corelog_base::topic::{CLUSTER_METADATA_TOPIC, validate_topic_name};
@@ -25,8 +25,8 @@ pub struct TopicContext<'a> {
     pub quota: &'a MutationQuota,
     /// Where the controller runs.
     pub mode: Mode,
-    /// The log directories of this node whose disk does not respond.
-    pub hung_dirs: &'a [Uuid],
+    /// What its partitions avoid.
+    pub unresponsive: Unresponsive<'a>,
 }
 
 /// Creates topics: each by itself succeeds or fails, the records of all that succeed go in together. Names given twice
@@ -40,7 +40,7 @@ pub fn create_topics(
     let twice = named_twice(request);
     let (mut records, mut results) = (Vec::new(), Vec::new());
     let seed = u64::from_be_bytes(random().first_chunk().copied().unwrap_or_default());
-    let mut placer = Placer::new(image, seed, context.mode, context.hung_dirs);
+    let mut placer = Placer::new(image, seed, context.mode, context.unresponsive);
     let excessive = partitions_asked(request, context.policy) > RECORDS_PER_REQUEST_MAX as i64;
     let topics: Vec<&CreatableTopic> = request.topics.iter().filter(|topic| !twice.contains(&*topic.name)).collect();
     for &topic in &topics {

@@ -7,6 +7,15 @@ use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Uuid};
 use corelog_metadata::{BrokerRegistration, CleanSince, LeaderRecoveryState, MetadataImage, PartitionRegistration};
 use std::collections::HashMap;
 
+/// What new partitions avoid, although the metadata allows it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Unresponsive<'a> {
+    /// The log directories of this node whose disk hangs.
+    pub dirs: &'a [Uuid],
+    /// The brokers that their peers cannot connect to.
+    pub brokers: &'a [BrokerId],
+}
+
 /// Places the replicas of new partitions. Counts what it placed, so that one request spreads over directories too.
 pub struct Placer<'a> {
     image: &'a MetadataImage,
@@ -19,12 +28,13 @@ pub struct Placer<'a> {
 
 impl<'a> Placer<'a> {
     /// Over the brokers of `image` that may get new replicas.
-    pub fn new(image: &'a MetadataImage, seed: u64, mode: Mode, hung_dirs: &'a [Uuid]) -> Self {
+    pub fn new(image: &'a MetadataImage, seed: u64, mode: Mode, unresponsive: Unresponsive<'a>) -> Self {
         // A standalone node has no balancer that would end a drain.
         let drains = if mode == Mode::Quorum { Markers::of_image(image) } else { Markers::default() }.drains();
         let brokers =
             image.brokers().map(|broker| &**broker).filter(|it| is_usable(it) && !drains.contains_key(&it.id.0));
-        Self { image, stripes: Stripes::new(brokers, seed), load: None, mode, hung_dirs }
+        let stripes = Stripes::new(brokers, unresponsive.brokers, seed);
+        Self { image, stripes, load: None, mode, hung_dirs: unresponsive.dirs }
     }
 
     /// The partitions that follow are spread evenly among themselves.

@@ -2,6 +2,7 @@
 //!
 //! The brokers form a ring in which racks alternate. In one round each unfenced broker leads one partition, and the
 //! brokers after it follow. Every round has a new ring, so the load of a failed broker goes to many others.
+//! A broker that its peers cannot reach counts as fenced, unless all are in that state.
 
 use corelog_base::BrokerId;
 use corelog_metadata::BrokerRegistration;
@@ -26,13 +27,16 @@ pub struct Stripes {
 }
 
 impl Stripes {
-    pub fn new<'a>(brokers: impl Iterator<Item = &'a BrokerRegistration>, seed: u64) -> Self {
+    pub fn new<'a>(brokers: impl Iterator<Item = &'a BrokerRegistration>, unreachable: &[BrokerId], seed: u64) -> Self {
         let mut racks = BTreeMap::new();
         let candidates = brokers.map(|broker| {
             let new_rack = racks.len();
             Candidate { id: broker.id, rack: *racks.entry(&broker.rack).or_insert(new_rack), fenced: broker.fenced }
         });
-        let ring: Vec<_> = candidates.collect();
+        let mut ring: Vec<_> = candidates.collect();
+        if ring.iter().any(|broker| !broker.fenced && !unreachable.contains(&broker.id)) {
+            ring.iter_mut().for_each(|broker| broker.fenced |= unreachable.contains(&broker.id));
+        }
         Self { unfenced: ring.iter().filter(|broker| !broker.fenced).count(), ring, racks: racks.len(), next: 0, seed }
     }
 

@@ -4,7 +4,7 @@ use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::api::service_topics::ServiceTopics;
 use crate::shard::change_metadata;
-use corelog_cluster::controller::create_partitions;
+use corelog_cluster::controller::{Unresponsive, create_partitions};
 use corelog_protocol::messages::create_partitions_request::CreatePartitionsRequest;
 use corelog_protocol::messages::create_partitions_response::{CreatePartitionsResponse, CreatePartitionsTopicResult};
 
@@ -30,8 +30,10 @@ async fn create(ctx: &RequestContext, request: CreatePartitionsRequest) -> Creat
     let (seed, mode) = (ctx.shard.random_u64(), ctx.controller_mode());
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let (quota, hung_dirs) = (ctx.mutation_quota(), ctx.shard.shared.hung_dir_ids());
-    let created =
-        change_metadata(&ctx.shard, move |image, _| create_partitions(image, &request, seed, mode, &hung_dirs, &quota));
+    let created = change_metadata(&ctx.shard, move |image, circumstances| {
+        let unresponsive = Unresponsive { dirs: &hung_dirs, brokers: &circumstances.unreachable_brokers };
+        create_partitions(image, &request, seed, mode, unresponsive, &quota)
+    });
     let results = created.await.unwrap_or_else(|error| {
         let failed = |name| CreatePartitionsTopicResult { name, error_code: error.code(), ..Default::default() };
         names.into_iter().map(failed).collect()

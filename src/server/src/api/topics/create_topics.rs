@@ -3,7 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::shard::change_metadata;
-use corelog_cluster::controller::{TopicContext, create_topics};
+use corelog_cluster::controller::{TopicContext, Unresponsive, create_topics};
 use corelog_protocol::messages::create_topics_request::CreateTopicsRequest;
 use corelog_protocol::messages::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
 
@@ -22,8 +22,8 @@ pub async fn handle(ctx: &RequestContext, request: CreateTopicsRequest) -> Resul
         let is_outdated = *live.set_for(false) != *own || *live.set_for(true) != *all;
         let newer = is_outdated.then(|| shared.topic_defaults(image));
         let defaults = newer.as_deref().unwrap_or(&live.topic_defaults);
-        let hung_dirs = &shared.hung_dir_ids();
-        let context = TopicContext { policy: &shared.config.topics, defaults, quota: &quota, mode, hung_dirs };
+        let unresponsive = Unresponsive { dirs: &shared.hung_dir_ids(), brokers: &circumstances.unreachable_brokers };
+        let context = TopicContext { policy: &shared.config.topics, defaults, quota: &quota, mode, unresponsive };
         create_topics(image, &request, context, &mut || (circumstances.random)())
     });
     let topics = created.await.unwrap_or_else(|error| {
