@@ -4,6 +4,7 @@ import os
 import shutil
 
 import pytest
+from kafka.record.memory_records import MemoryRecordsBuilder
 
 from harness import paths
 from harness.clients import kcat
@@ -122,6 +123,23 @@ def test_segments_that_are_put_back_after_their_deletion_are_served_as_in_kafka(
         assert [offsets(broker, topic) for topic in ("expired", "purged")] == [[0, 1, 2, 3], [4]]
         broker.stop()
     assert (broker.data / "expired-0/leader-epoch-checkpoint").read_text().splitlines()[2] == "0 0"
+
+
+def test_a_lost_segment_holds_up_no_retention(make_broker):
+    node = Standalone(broker := make_broker(log_initial_task_delay_ms=0, log_retention_check_interval_ms=100, **ADMIN).start())
+    node.create_topic("t", [[1]], segment_bytes=1 << 20, retention_ms=-1)
+    for value in VALUES:
+        batch = MemoryRecordsBuilder(magic=2, compression_type=0, batch_size=1 << 20)
+        batch.append(1_000_000, None, value)
+        batch.close()
+        node.ask(0, 9, Acks=-1, TimeoutMs=30000, TopicData=[{"Name": "t", "PartitionData": [{"Index": 0, "Records": bytes(batch.buffer())}]}])
+    assert node.produce("t", VALUES[:1]) == 0
+    broker.restart()
+    (broker.data / f"t-0/{0:020}.log").unlink()
+    assert offsets(broker, "t") == [1, 2, 3, 4]
+    broker.restart()
+    configure(node, "t", "retention.ms", 3_600_000)
+    wait_for(lambda: offsets(broker, "t") == [4], "the old segments expire", 30)
 
 
 def test_no_restore_brings_back_a_key_that_was_deleted_before_the_policy_changed(make_broker):

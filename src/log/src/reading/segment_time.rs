@@ -16,7 +16,7 @@ pub(crate) struct SegmentTime {
     /// When the file was written, if a batch is damaged or missing, or none has a timestamp.
     pub modified: Option<TimestampMs>,
     pub is_index_wrong: bool,
-    /// Its last records are missing, and other replicas may have them.
+    /// All its records or its last ones are missing, and other replicas may have them.
     pub is_short: bool,
 }
 
@@ -35,7 +35,8 @@ impl SegmentTime {
         let mut from = floor.map_or(0, |(entry, _)| u64::from(entry.position));
         loop {
             let mut batches = IntactBatches::new(file.clone(), from..file.len()?.min(size.into()), base, None);
-            let (mut found, mut intact_bytes, mut has_indexed) = (Self::default(), 0, false);
+            let (mut found, mut intact_bytes, mut has_indexed) =
+                (Self { is_short: size == 0, ..Self::default() }, 0, false);
             while let Some(batch) = batches.next_batch()? {
                 let timestamp = batch.max_timestamp;
                 has_indexed |=

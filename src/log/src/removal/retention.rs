@@ -110,7 +110,7 @@ impl Log {
             if at == active { self.segments[at].largest_time() } else { self.age_of(&self.segments[at], now) }
         };
         let old = (0..=active).take_while(|at| known(*at).is_none_or(|time| time < oldest_kept));
-        // A closed segment without a record was compacted: it goes by when its file was written.
+        // A closed segment without a record was compacted or lost, and needs a date too.
         let unknown = old.filter(|at| {
             let segment = &self.segments[*at];
             (known(*at).is_none() || !segment.is_age_confirmed) && (segment.written.size > 0 || *at != active)
