@@ -125,6 +125,23 @@ def test_segments_that_are_put_back_after_their_deletion_are_served_as_in_kafka(
     assert (broker.data / "expired-0/leader-epoch-checkpoint").read_text().splitlines()[2] == "0 0"
 
 
+@pytest.mark.parametrize("earlier", [1, 3])
+def test_an_abort_after_the_removal_of_its_index_reveals_no_earlier_aborted_record(make_broker, earlier):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    node.ask(10, 3, Key="any", KeyType=1)
+    node.wait_for_isr(TRANSACTIONS)
+    node.create_topic("t", [[1]])
+    for number in range(earlier + 1):
+        if number == earlier:
+            (broker.data / f"t-0/{0:020}.txnindex").unlink()
+        producer = TransactionalProducer(node, "t")
+        producer.send(0, "aborted")
+        producer.end(commit=False)
+        wait_for(lambda: is_stable(node, "t", 0), "the marker is written")
+    assert node.produce("t", [b"plain"]) == 0
+    assert offsets(broker, "t") == [2 * (earlier + 1)] and not warnings(broker)
+
+
 def test_a_lost_segment_holds_up_no_retention(make_broker):
     node = Standalone(broker := make_broker(log_initial_task_delay_ms=0, log_retention_check_interval_ms=100, **ADMIN).start())
     node.create_topic("t", [[1]], segment_bytes=1 << 20, retention_ms=-1)

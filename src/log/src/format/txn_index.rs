@@ -42,7 +42,9 @@ impl AbortedTxn {
             last: Offset(number(2)?),
             last_stable: Offset(number(3)?),
         };
-        (version == VERSION && txn.first.0 >= 0 && txn.first <= txn.last).then_some(txn)
+        // An append to a file that was removed or cut leaves zeros before it.
+        let is_hole = bytes.iter().all(|byte| *byte == 0);
+        (version == VERSION && !is_hole && txn.first.0 >= 0 && txn.first <= txn.last).then_some(txn)
     }
 }
 
@@ -107,6 +109,7 @@ mod tests {
         assert!(decode(&bytes, Offset(11)).is_none(), "a marker before the segment");
         assert!(decode(&encode(&[all[1], all[0]]), Offset(0)).is_none(), "markers fall");
         assert!(decode(&encode(&[txn(1, 11, 10)]), Offset(0)).is_none(), "it ends before it begins");
+        assert!(decode(&[0; ENTRY_LEN], Offset(0)).is_none(), "a hole");
         for len in 0..bytes.len() {
             assert_eq!(decode(&bytes[..len], Offset(0)).is_some(), len % ENTRY_LEN == 0, "cut at {len}");
         }
