@@ -403,6 +403,29 @@ def test_a_replica_that_was_away_beyond_the_hold_keeps_its_log_and_leads_last(ma
     assert table(cluster, "t", 1) == expected
 
 
+def test_a_new_replica_that_misses_a_marker_during_its_copy_is_reported(make_cluster):
+    expiry = {"corelog_tombstone_hold_max_ms": 1, "producer_id_expiration_ms": 1000, "producer_id_expiration_check_interval_ms": 200}
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], replica_fetch_max_bytes=1, **expiry, **PROPERTIES).start()
+    for key_type, topic in enumerate((OFFSETS, TRANSACTIONS)):
+        cluster.ask(10, 3, Key="any", KeyType=key_type)
+        cluster.wait_for_isr(topic)
+    cluster.create_topic("t", [[1]], follower_replication_throttled_replicas="*", **EAGER)
+    producer = TransactionalProducer(cluster, "t")
+    write(cluster, "t", producer, key="x" * 100_000)
+    producer.end(commit=True)
+    compact_until_expired(cluster, "t", [1])
+    cluster.throttle_followers(1)
+    cluster.reassign("t", [1, 2], wait=False)
+    wait_for(lambda: cluster[2].batches("t"), "the copy begins", 30)
+    cluster[2].stop()
+    assert len(cluster[2].batches("t")) == 1
+    write(cluster, "t", key="new")
+    compact_until(cluster, "t", lambda: not any(DefaultRecordBatch(it).is_transactional for it in cluster[1].batches("t")))
+    cluster.throttle_followers(1 << 30)
+    cluster.start().wait_for_isr("t", [1, 2])
+    wait_for(lambda: warnings(cluster[2]) == [("t-0", "may_differ")], "the warning", 30)
+
+
 def test_the_only_offset_of_a_gap_aborts_the_transaction_that_ended_there(make_cluster):
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_tombstone_hold_max_ms=0, **PROPERTIES).start()
     cluster.ask(10, 3, Key="any", KeyType=1)

@@ -3,7 +3,7 @@
 use super::Partition;
 use super::follower::{FollowerError, LeaderOffsets};
 use super::state::{Role, State};
-use corelog_base::Now;
+use corelog_base::{Now, Offset};
 use corelog_cluster::replication::assumed_compaction;
 use corelog_log::gaps::{Fetch, GapHistory};
 use corelog_record::{BatchHeader, BatchView};
@@ -27,6 +27,17 @@ impl Partition {
         self.with_log(|log| log.end_gaps_update(result.is_ok().then_some(gaps)));
         self.replaced.notify();
         result
+    }
+
+    /// Whether a transaction is open here that has ended on the leader, which may have removed its marker. A copy of a compacted
+    /// log cannot tell that at the gap, because it passes many others inside transactions.
+    pub fn has_missed_marker(&self, leader: &LeaderOffsets, leader_last_stable: Offset) -> bool {
+        let (Some(compaction), log) = (leader.compaction, &self.state.borrow().log) else { return false };
+        let ended_before = leader_last_stable.min(compaction.tombstones_removed_before);
+        log.producers().first_open().is_some_and(|first| first.max(leader.log_start) < ended_before)
+            && log.end_offset() >= leader.high_watermark
+            && !log.is_damaged()
+            && !log.gaps().may_differ
     }
 }
 

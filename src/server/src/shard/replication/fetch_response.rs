@@ -2,7 +2,7 @@
 
 use super::by_topic;
 use super::fetcher::Fetcher;
-use super::gaps::{end_open_transaction, record_gap};
+use super::gaps::{end_open_transaction, record_gap, record_missed_marker};
 use super::remote_restart::start_restart;
 use super::throttles::Side;
 use super::truncation::start_truncation;
@@ -158,6 +158,9 @@ impl Fetcher {
                     self.session.borrow_mut().partition_fetched(id);
                 } else {
                     self.retry_partition(shard, id, "the leader has sent a batch that cannot be appended");
+                }
+                if compaction.is_some() && partition.has_missed_marker(&leader, Offset(data.last_stable_offset)) {
+                    record_missed_marker(shard.clone(), partition.clone());
                 }
                 shard.replication.throttles.record(shard, Side::Follower, &id, bytes);
                 return bytes;

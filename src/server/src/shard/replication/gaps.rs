@@ -29,6 +29,11 @@ pub(super) fn record_gap(shard: Rc<Shard>, partition: Rc<Partition>, fetch: Fetc
     .detach();
 }
 
+pub(super) fn record_missed_marker(shard: Rc<Shard>, partition: Rc<Partition>) {
+    let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::GapUpdate) else { return };
+    runtime::spawn(async move { update(&shard, &partition, &lease, |gaps| gaps.may_differ = true).await }).detach();
+}
+
 /// Once the leader's compaction is recorded, it explains all earlier gaps too. So a lost segment has to be found, and its
 /// repair begun, before that.
 async fn has_unrepaired_gap(shard: &Shard, partition: &Partition) -> bool {
