@@ -257,6 +257,18 @@ def test_a_leader_whose_only_disk_freezes_hands_over_what_it_has_acknowledged(di
         run(["fsfreeze", "--unfreeze", disk.path])
 
 
+def test_a_wrong_base_offset_does_not_spread_to_a_new_replica(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG]).start()
+    cluster.create_topic("t", [[1, 2]])
+    # Each fetch has one whole batch, so no follower sees the offsets fall.
+    assert not any(cluster.produce("t", [bytes(600_000)]) for _ in range(8))
+    intact = cluster.wait_for_equal_replicas("t")
+    (segment,) = cluster[1].partition_dir("t").glob("*.log")
+    overwrite(segment, len(intact[0]) + 7, b"\5")
+    cluster.reassign("t", [1, 3])
+    assert cluster.wait_for_equal_replicas("t") == intact
+
+
 def remove(segment, suffixes="*"):
     for file in segment.parent.glob(f"{segment.stem}.{suffixes}"):
         file.unlink()

@@ -7,7 +7,7 @@ use corelog_base::local::Event;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_log::{Log, Read, ReadError, ReadPlan};
 use corelog_record::legacy::{LegacyEntry, LegacyError, is_legacy};
-use corelog_record::{BatchError, BatchView, HEADER_LEN};
+use corelog_record::{BatchError, BatchHeader, BatchView, HEADER_LEN};
 use corelog_ring::errno;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
@@ -188,13 +188,17 @@ impl Partition {
         }
     }
 
-    /// True where a read from `offset` would skip the end of a segment, which compaction does not explain.
+    /// True where a read from `offset` would skip offsets, which compaction does not explain: the end of a segment, or those before
+    /// a batch whose base offset is too high. No checksum covers that.
     fn is_unexplained_gap(&self, offset: Offset, plan: &ReadPlan) -> bool {
         let unrepaired = &self.integrity.state.unrepaired;
         let may_be_hole = || unrepaired.borrow().as_ref().is_none_or(|it| it.start < plan.segment && offset < it.end);
-        plan.segment > offset
-            && !self.accepts_gaps()
-            && self.with_log(|log| (log.is_damaged() && may_be_hole()) || !log.gaps().explains(offset..plan.segment))
+        let (before, inside) = (offset..plan.segment, offset.max(plan.segment)..plan.first_offset);
+        let is_unexplained = |log: &mut Log| {
+            (!before.is_empty() && ((log.is_damaged() && may_be_hole()) || !log.gaps().explains(before.clone())))
+                || (!inside.is_empty() && !log.gaps().explains(inside.clone()))
+        };
+        plan.segment.max(plan.first_offset) > offset && !self.accepts_gaps() && self.with_log(is_unexplained)
     }
 
     /// Whether Apache Kafka or an older release may have compacted away the end of the segment with `offset`. Their checkpoint
@@ -340,6 +344,9 @@ fn lacks_records(mut bytes: &[u8], mut next: Offset) -> bool {
 fn check_batches(mut bytes: &[u8], mut next: Offset, end: Offset) -> Result<Offset, String> {
     while !bytes.is_empty() && !is_legacy(bytes) {
         let batch = match BatchView::parse_checked(bytes) {
+            Err(BatchError::Truncated { .. }) if BatchHeader::of(bytes).is_some_and(|it| it.base_offset() < next) => {
+                return Err("a batch has a wrong base offset".into());
+            }
             Err(BatchError::Truncated { .. }) => break,
             parsed => parsed.map_err(|error| error.to_string())?,
         };
