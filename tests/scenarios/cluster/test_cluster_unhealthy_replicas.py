@@ -257,6 +257,23 @@ def test_a_leader_whose_only_disk_freezes_hands_over_what_it_has_acknowledged(di
         run(["fsfreeze", "--unfreeze", disk.path])
 
 
+@pytest.mark.loop_mount
+def test_a_leader_that_gave_way_for_its_disk_leads_again_when_its_successor_dies(disk, make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_log_dir_stall_timeout_ms=2000, **NEVER_LAGS)
+    cluster[1].configure(corelog_log_dir_isolation_enable="true")
+    start_with_disk(cluster, disk).create_topic("t", [[1, 2]], min_insync_replicas=2)
+    write(cluster, "t", b"before")
+    run(["fsfreeze", "--freeze", disk.path])
+    try:
+        assert cluster.produce("t", [b"unwritten"], timeout_ms=1, via=cluster[1]) != 0
+        cluster.wait_for_leader("t", 2, via=cluster[2])
+        cluster[2].kill()
+    finally:
+        run(["fsfreeze", "--unfreeze", disk.path])
+    cluster.wait_for_leader("t", 1)
+    assert "unclean" not in cluster[100].read_log()
+
+
 def test_a_wrong_base_offset_does_not_spread_to_a_new_replica(make_cluster):
     cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG]).start()
     cluster.create_topic("t", [[1, 2]])

@@ -164,6 +164,7 @@ impl Isr {
         self.followers.iter_mut().filter(|follower| removed(follower.id)).for_each(|follower| follower.joining = false);
         (self.committed, self.partition_epoch, self.proposed) = (members, partition_epoch, None);
         self.handover.end();
+        self.handover.close_offer();
     }
 
     /// The controller has certainly not accepted the proposal.

@@ -62,12 +62,32 @@ fn a_leader_hands_over_only_when_each_in_sync_follower_has_what_it_acknowledged(
     for (id, offset) in [(2, 4), (3, 8)] {
         isr.record_fetch(fetch(id, offset), Offset(10), Offset(0), second(1));
     }
-    assert!(!isr.offer_to_go_offline(Offset(8), second(5)) && !isr.has_offered_to_go_offline(second(2)));
+    assert!(isr.offer_to_go_offline(Offset(8), second(5)).is_none() && !isr.has_offered_to_go_offline(second(2)));
     isr.commit(vec![BrokerId(1), BrokerId(3)], PartitionEpoch(1));
-    assert!(!isr.offer_to_go_offline(Offset(10), second(5)));
-    assert!(isr.offer_to_go_offline(Offset(8), second(5)), "the last batch is not written, and so not acknowledged");
+    assert!(isr.offer_to_go_offline(Offset(10), second(5)).is_none());
+    assert!(
+        isr.offer_to_go_offline(Offset(8), second(5)).is_some(),
+        "the last batch is not written, and so not acknowledged"
+    );
     assert_eq!([4, 5].map(|at| isr.has_offered_to_go_offline(second(at))), [true, false]);
-    assert!(leader(&[1, 2], 10).offer_to_go_offline(Offset(20), second(5)), "it has taken no batch with acks=1");
+    assert!(
+        leader(&[1, 2], 10).offer_to_go_offline(Offset(20), second(5)).is_some(),
+        "it has taken no batch with acks=1"
+    );
+}
+
+#[test]
+fn an_expired_offer_is_withdrawn_and_until_then_acks_1_waits_for_the_followers() {
+    let mut isr = leader(&[1, 2], 0);
+    isr.record_fetch(fetch(2, 10), Offset(10), Offset(10), second(0));
+    assert_eq!(isr.offer_to_go_offline(Offset(10), second(5)), Some(PartitionEpoch(0)));
+    let proposes = [4, 5, 6].map(|at| isr.record_fetch(fetch(2, 10), Offset(20), Offset(10), second(at)));
+    assert_eq!((proposes, isr.acknowledgeable_offset(Offset(20))), ([false, true, false], Offset(10)));
+    isr.withdraw_proposal();
+    assert_eq!(isr.acknowledgeable_offset(Offset(20)), Offset(10), "a refusal leaves the offer open");
+    isr.commit(vec![BrokerId(1), BrokerId(2)], PartitionEpoch(1));
+    assert_eq!(isr.acknowledgeable_offset(Offset(20)), Offset(20));
+    assert!(!isr.record_fetch(fetch(2, 10), Offset(20), Offset(10), second(7)));
 }
 
 /// Both followers are at offset 10 at the first second, and the leader has acknowledged up to 20.

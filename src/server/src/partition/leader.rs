@@ -3,7 +3,7 @@
 use super::state::Role;
 use super::tracked::Scan;
 use super::{Fetched, Partition, ReadAsk, read};
-use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
+use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset, PartitionEpoch};
 use corelog_cluster::replication::{FollowerFetch, Isr, ReadCursor};
 use corelog_log::FirstSequence;
 use corelog_record::BatchHeader;
@@ -115,15 +115,14 @@ impl Partition {
         self.state.borrow().isr().is_some_and(|isr| isr.holds_appends(now))
     }
 
-    /// False while an in-sync follower lacks an acknowledged record. Otherwise it refuses batches with acks=1 up to `until`.
-    pub fn offer_to_go_offline(&self, until: Instant) -> bool {
+    /// The partition epoch for the offer; `None` while an in-sync follower lacks an acknowledged record. It then refuses batches
+    /// with acks=1 up to `until`. `known` is the epoch in the caller's metadata, which holds if this replica does not lead.
+    pub fn offer_to_go_offline(&self, known: PartitionEpoch, until: Instant) -> Option<PartitionEpoch> {
         let state = &mut *self.state.borrow_mut();
-        let Role::Leader(isr) = &mut state.role else { return true };
-        let is_ready = isr.offer_to_go_offline(state.log.written_offset(), until);
-        if is_ready {
-            state.acks.fail_leader_acks(ErrorCode::NotLeaderOrFollower);
-        }
-        is_ready
+        let Role::Leader(isr) = &mut state.role else { return Some(known) };
+        let epoch = isr.offer_to_go_offline(state.log.written_offset(), until)?;
+        state.acks.fail_leader_acks(ErrorCode::NotLeaderOrFollower);
+        Some(epoch)
     }
 
     /// True where every replica that could be elected in this leader's place has fetched from it `within` this time.

@@ -7,6 +7,7 @@ use crate::replication::ReplicaStanding;
 use corelog_base::{ErrorCode, TopicIdPartition, Uuid};
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
 use corelog_metadata::{BrokerRegistration, MetadataImage};
+use corelog_protocol::messages::extended::assign_replicas_to_dirs_request::PartitionData as Report;
 use corelog_protocol::messages::extended::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use corelog_protocol::messages::extended::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
@@ -30,7 +31,7 @@ pub fn assign_replicas_to_dirs(
         for topic in &directory.topics {
             let results = topic.partitions.iter().map(|partition| {
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition: partition.partition_index };
-                let result = assign(&mut draft, broker, id, directory.id, partition.can_serve);
+                let result = assign(&mut draft, broker, id, directory.id, partition);
                 let error = result.err().unwrap_or(ErrorCode::None);
                 PartitionData { partition_index: id.partition, error_code: error.code() }
             });
@@ -46,20 +47,25 @@ fn assign(
     broker: &BrokerRegistration,
     id: TopicIdPartition,
     dir: Uuid,
-    can_serve: bool,
+    report: &Report,
 ) -> Result<(), ErrorCode> {
     let partition = find_partition(draft.image(), id)?;
     if !partition.replicas.contains(&broker.id) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
+    let is_offer = report.can_serve && !broker.is_online(dir);
+    // Since then the replica may have acknowledged records that no other has.
+    if is_offer && (0..partition.partition_epoch.0).contains(&report.partition_epoch) {
+        return Err(ErrorCode::InvalidUpdateVersion);
+    }
     // Brokers decide by their own metadata, so all replicas can offer to give way at once.
-    if can_serve && !ReplicaStanding::of(draft.image(), partition, broker.id).can_give_way() {
+    if is_offer && !ReplicaStanding::of(draft.image(), partition, broker.id).can_give_way() {
         return Err(ErrorCode::EligibleLeadersNotAvailable);
     }
     let was_offline = !broker.is_online(partition.directory_of(broker.id));
     draft.change_partition(id, |change| {
         change.moved = Some((broker.id, dir));
-        if was_offline && broker.is_online(dir) {
+        if was_offline && broker.is_online(dir) && !report.can_serve {
             change.distrust_after_lost_directory(broker.id);
         }
         match broker.is_online(dir) {

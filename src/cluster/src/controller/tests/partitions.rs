@@ -44,8 +44,12 @@ impl Cluster {
     }
 
     fn report_directory(&mut self, broker_id: i32, id: Uuid, can_serve: bool) {
+        self.report_directory_in(self.partition().partition_epoch.0, broker_id, id, can_serve);
+    }
+
+    fn report_directory_in(&mut self, partition_epoch: i32, broker_id: i32, id: Uuid, can_serve: bool) {
         use corelog_protocol::messages::extended::assign_replicas_to_dirs_request::*;
-        let partitions = vec![PartitionData { partition_index: 0, can_serve }];
+        let partitions = vec![PartitionData { partition_index: 0, can_serve, partition_epoch }];
         let topics = vec![TopicData { topic_id: self.topic_id(), partitions }];
         let directories = vec![DirectoryData { id, topics }];
         let request = AssignReplicasToDirsRequest { broker_id, broker_epoch: self.epoch(broker_id), directories };
@@ -235,6 +239,15 @@ fn of_replicas_that_all_offer_to_go_offline_the_last_keeps_leading() {
         cluster.report_directory(order[2], Uuid::LOST, false);
         assert!(cluster.state().starts_with("-1 "), "{order:?}: {}", cluster.state());
     }
+}
+
+#[test]
+fn an_offer_to_go_offline_ends_with_its_partition_epoch() {
+    let mut cluster = Cluster::new(3, 30);
+    let offered_in = cluster.partition().partition_epoch.0;
+    cluster.propose(&[1, 2], |_| {});
+    cluster.report_directory_in(offered_in, 1, Uuid::LOST, true);
+    assert_eq!(cluster.state(), "1 [1, 2] []");
 }
 
 #[test]

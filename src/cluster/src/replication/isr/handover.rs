@@ -1,10 +1,10 @@
 //! How a leader that could go on gives way without losing a record that it has acknowledged with acks=1.
 //!
 //! Invariant: from its answer to the controller's request until it knows the outcome, every in-sync follower has all such records.
-//! An offer to go offline carries no partition epoch, so there this holds only for a time.
+//! The same holds from an offer to go offline until the next partition epoch, in which the controller declines that offer.
 
 use super::{Isr, UNKNOWN_OFFSET};
-use corelog_base::{Instant, Offset};
+use corelog_base::{Instant, Offset, PartitionEpoch};
 use std::time::Duration;
 
 /// Appends wait at most so long for the followers, and as long again for the election.
@@ -25,6 +25,8 @@ pub(super) struct Handover {
     holds_appends_until: Instant,
     /// After an offer to go offline, batches with acks=1 are refused until this time.
     offer_expires_at: Instant,
+    /// The controller may still accept that offer.
+    is_offer_open: bool,
 }
 
 impl Default for Handover {
@@ -34,6 +36,7 @@ impl Default for Handover {
             leader_acks_end: UNKNOWN_OFFSET,
             holds_appends_until: Instant(0),
             offer_expires_at: Instant(0),
+            is_offer_open: false,
         }
     }
 }
@@ -41,6 +44,10 @@ impl Default for Handover {
 impl Handover {
     pub fn end(&mut self) {
         (self.stage, self.holds_appends_until) = (Stage::None, Instant(0));
+    }
+
+    pub fn close_offer(&mut self) {
+        self.is_offer_open = false;
     }
 
     pub fn log_rolled_back(&mut self, log_end: Offset) {
@@ -67,7 +74,8 @@ impl Isr {
         }
     }
 
-    /// Answers the controller's request with an unchanged ISR, once that is safe. True if it did.
+    /// Answers the controller's request with an unchanged ISR, once that is safe. That raises the partition epoch, so it also
+    /// withdraws an offer that has expired. True if it proposed.
     #[inline]
     pub fn propose_handover(&mut self, now: Instant) -> bool {
         let is_due = self.handover.stage == Stage::Requested
@@ -75,9 +83,12 @@ impl Isr {
             && self.is_replicated(self.handover.leader_acks_end);
         if is_due {
             (self.handover.stage, self.handover.holds_appends_until) = (Stage::Answered, now.plus(HOLD_MAX));
+        }
+        let withdraws = self.handover.is_offer_open && self.proposed.is_none() && now >= self.handover.offer_expires_at;
+        if is_due || withdraws {
             self.propose(self.committed.clone());
         }
-        is_due
+        is_due || withdraws
     }
 
     /// Whether a producer's batch has to wait before it is appended.
@@ -89,17 +100,18 @@ impl Isr {
     /// Up to where batches with acks=1 may be acknowledged. While another replica may be elected, they wait for the followers.
     #[inline]
     pub fn acknowledgeable_offset(&self, written: Offset) -> Offset {
-        if self.handover.stage == Stage::Answered { self.replicated_offset(written) } else { written }
+        let may_be_replaced = self.handover.stage == Stage::Answered || self.handover.is_offer_open;
+        if may_be_replaced { self.replicated_offset(written) } else { written }
     }
 
-    /// True if every in-sync follower has all acknowledged records. [`Self::has_offered_to_go_offline`] then holds up to `until`.
-    /// Batches from `written` on are not acknowledged yet.
-    pub fn offer_to_go_offline(&mut self, written: Offset, until: Instant) -> bool {
+    /// The partition epoch for the offer, if every in-sync follower has all acknowledged records. [`Self::has_offered_to_go_offline`]
+    /// then holds up to `until`. Batches from `written` on are not acknowledged yet.
+    pub fn offer_to_go_offline(&mut self, written: Offset, until: Instant) -> Option<PartitionEpoch> {
         let is_safe = self.is_replicated(self.handover.leader_acks_end.min(written));
         if is_safe {
-            self.handover.offer_expires_at = until;
+            (self.handover.offer_expires_at, self.handover.is_offer_open) = (until, true);
         }
-        is_safe
+        is_safe.then_some(self.partition_epoch)
     }
 
     /// Whether to refuse a batch with acks=1. A leader that is left alone in the ISR stays.

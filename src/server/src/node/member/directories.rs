@@ -5,7 +5,7 @@
 
 use super::{Member, handover};
 use crate::shard::ControllerChannel;
-use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition, Uuid};
+use corelog_base::{ErrorCode, PartitionEpoch, TopicIdPartition, TopicPartition, Uuid};
 use corelog_cluster::peer::Backoff;
 use corelog_cluster::replication::{ReplicaFault, ReplicaStanding};
 use corelog_metadata::MetadataImage;
@@ -31,7 +31,10 @@ struct Assignment {
     directory: Uuid,
     replica: TopicIdPartition,
     /// The replica only offers to go offline. The controller declines if no other can lead.
+    /// On its return: it has had no fault since, so it stays an eligible leader replica.
     can_serve: bool,
+    /// An offer holds only in this one.
+    partition_epoch: PartitionEpoch,
     /// It leads, and could go on.
     needs_handover: bool,
 }
@@ -60,12 +63,18 @@ pub async fn report(member: &Member) {
         let replicas = std::iter::from_fn(|| unchecked.borrow_mut().pop_first());
         let mut assignments = next_batch(replicas.filter_map(|id| unreported_assignment(member, &image, id)));
         if assignments.is_empty() {
+            let is_assigned =
+                |id: &_| image.partition(id).is_some_and(|it| it.replicas.contains(&shard.shared.identity.node_id));
+            member.offered_replicas.borrow_mut().retain(is_assigned);
             return unchecked.borrow_mut().extend(waiting);
         }
         let leaders = assignments.iter().filter(|it| it.needs_handover);
-        let ready = handover::begin(shard, leaders.map(|it| it.replica)).await;
-        let unready = assignments.extract_if(.., |it| it.needs_handover && !ready.contains(&it.replica));
+        let ready = handover::begin(shard, leaders.map(|it| (it.replica, it.partition_epoch))).await;
+        let unready = assignments.extract_if(.., |it| it.needs_handover && !ready.contains_key(&it.replica));
         waiting.extend(unready.map(|it| it.replica));
+        assignments
+            .iter_mut()
+            .for_each(|it| it.partition_epoch = *ready.get(&it.replica).unwrap_or(&it.partition_epoch));
         if assignments.is_empty() {
             continue;
         }
@@ -106,17 +115,26 @@ fn unreported_assignment(member: &Member, image: &MetadataImage, id: TopicIdPart
     // A disk often stalls before it fails. Its replicas stay offline under its own id, which lets the balancer rebuild them.
     let has_failed = |dir| image.broker(node).is_some_and(|broker| !broker.is_online(dir));
     let is_withdrawn = |dir| member.unwritable_dirs.borrow().contains(&dir) && !has_failed(dir);
-    if standing.must_be_offline(fault, !actual.is_some_and(is_withdrawn)) {
+    let (must_be_offline, partition_epoch) =
+        (standing.must_be_offline(fault, !actual.is_some_and(is_withdrawn)), partition.partition_epoch);
+    let mut offered = member.offered_replicas.borrow_mut();
+    match (fault, recorded == Uuid::LOST) {
+        (None, true) => {}
+        (None, false) if must_be_offline => _ = offered.insert(id),
+        _ => _ = offered.remove(&id),
+    }
+    if must_be_offline {
         let can_serve = !fault.is_some_and(ReplicaFault::prevents_serving);
         let needs_handover = can_serve && partition.leader == node;
-        let assignment = Assignment { directory: Uuid::LOST, replica: id, can_serve, needs_handover };
+        let assignment = Assignment { directory: Uuid::LOST, replica: id, can_serve, partition_epoch, needs_handover };
         return (recorded != Uuid::LOST || standing.must_leave_isr(fault)).then_some(assignment);
     }
     // The controller takes an unassigned replica for online.
     let lost = (recorded.is_reserved() && dirs.is_missing(&id)).then_some(Uuid::LOST);
     let can_lead = |dir| image.broker(node).is_some_and(|broker| broker.is_active() && broker.is_online(dir));
     let directory = actual.or(lost).filter(|it| *it != recorded || (standing.awaits_election() && can_lead(*it)))?;
-    Some(Assignment { directory, replica: id, can_serve: false, needs_handover: false })
+    let can_serve = offered.contains(&id) && can_lead(directory);
+    Some(Assignment { directory, replica: id, can_serve, partition_epoch, needs_handover: false })
 }
 
 fn next_batch(assignments: impl Iterator<Item = Assignment>) -> Vec<Assignment> {
@@ -130,7 +148,11 @@ fn grouped(sorted: &[Assignment]) -> Vec<DirectoryData> {
         topic_id: group[0].replica.topic_id,
         partitions: group
             .iter()
-            .map(|it| PartitionData { partition_index: it.replica.partition, can_serve: it.can_serve })
+            .map(|it| PartitionData {
+                partition_index: it.replica.partition,
+                can_serve: it.can_serve,
+                partition_epoch: it.partition_epoch.0,
+            })
             .collect(),
     };
     let directory = |group: &[Assignment]| DirectoryData {
@@ -151,6 +173,7 @@ mod tests {
             directory: id(n % 2),
             replica: TopicIdPartition { topic_id: id(n % 3), partition: n },
             can_serve: false,
+            partition_epoch: PartitionEpoch(0),
             needs_handover: false,
         });
         let directories = grouped(&next_batch(&mut all));

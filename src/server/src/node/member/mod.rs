@@ -24,8 +24,8 @@ use super::startup::{self, Startup, unless_ending};
 use crate::shard::cluster::membership::{BrokerState, MembershipFacts};
 use crate::shard::log_dir_moves::cordon_at_start;
 use crate::shard::{Ending, Shard, post_all};
-use corelog_base::Uuid;
 use corelog_base::local::Event;
+use corelog_base::{TopicIdPartition, Uuid};
 use corelog_cluster::health::InternalTopicFactors;
 use corelog_cluster::peer::Node;
 use corelog_cluster::raft::VoterDisk;
@@ -65,6 +65,8 @@ struct Member {
     changed: Event,
     /// The log directories that are full or stalled, or were a moment ago.
     unwritable_dirs: RefCell<BTreeSet<Uuid>>,
+    /// The replicas without a fault that this process has offered to take offline for that.
+    offered_replicas: RefCell<BTreeSet<TopicIdPartition>>,
     /// This node's own disk or controller keeps it from following the metadata.
     is_metadata_stalled: Cell<bool>,
     /// The disk of this combined node's controller.
@@ -108,6 +110,7 @@ pub async fn run(shard: &Rc<Shard>, config: MemberConfig, startup: Startup) -> (
         closing: Cell::new(false),
         changed: Event::default(),
         unwritable_dirs: RefCell::default(),
+        offered_replicas: RefCell::default(),
         is_metadata_stalled: Cell::new(false),
         voter_disk: Cell::default(),
         follows_other_voters: Cell::new(false),
