@@ -12,6 +12,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const PUT_BACK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// An active segment has to roll first. Giving up at once would report a bad index as lost records.
+const ROLL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const ROLL_CHECKS_MAX: u32 = 10;
 
 /// Writes the segments from `offset` on again whose files are missing or short. A read also needs the
 /// transaction indexes of later segments. True if there were any, and that is done.
@@ -69,7 +72,13 @@ pub async fn rewrite(
 ) -> bool {
     let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::Repair) else { return false };
     let repairer = Repairer { put_back_size, ..Repairer::new(shard, partition, lease) };
-    let is_done = matches!(repairer.round(&mut offsets).await, Ok((None, _)));
+    let mut outcome = repairer.round(&mut offsets).await;
+    for _ in 0..ROLL_CHECKS_MAX {
+        let Ok((Some(Obstacle::Temporary), _)) = outcome else { break };
+        runtime::sleep(ROLL_CHECK_INTERVAL).await;
+        outcome = repairer.round(&mut offsets).await;
+    }
+    let is_done = matches!(outcome, Ok((None, _)));
     if is_done {
         shard.shared.log_warnings.clear(WarningKind::Repair, &partition.id);
         drop(partition.update_gaps(GapHistory::forget_sizes).await);
