@@ -296,6 +296,33 @@ def test_an_active_controller_whose_only_disk_fills_is_not_healed(make_disk: Cal
     cluster.wait_for_isr("t")
 
 
+def test_a_broker_with_a_shorter_retention_gets_nothing_until_that_is_corrected(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(*[CORELOG] * 3, controllers=[CORELOG], corelog_balancer_mode="auto", log_retention_ms=-1, **SETTINGS)
+    cluster[3].configure(log_retention_ms=None)
+    create_topic(cluster.start(), 2, 2, batches=1)
+    wait_for(lambda: "its log.retention.ms is 604800000 and that of most replicas is -1" in tool(cluster, "balancer status").out, "the obstacle", 30)
+    assert set(replica_counts(cluster)) == {1, 2}
+    tool(cluster, "configs --alter --entity-type brokers --entity-default --add-config log.retention.ms=-1")
+    tool(cluster, "node add 3")
+    expect_even(cluster, 1, 2, 3)
+
+
+@pytest.mark.loop_mount
+def test_the_status_names_a_broker_whose_last_replica_is_on_a_hung_disk(make_disk: Callable[[int], LoopFs], make_cluster: Callable[..., Cluster]) -> None:
+    disk, settings = make_disk(32), {"corelog_balancer_mode": "auto", "corelog_log_dir_stall_timeout_ms": 2000, **SETTINGS}
+    cluster = make_cluster(CORELOG, controllers=[CORELOG], corelog_log_dir_isolation_enable="true", **settings)
+    cluster[1].configure(metadata_log_dir=cluster[1].directory / "metadata").log_dirs = [disk.path / "data"]
+    cluster.start().create_topic("t", [[1]])
+    assert cluster.produce("t", [b"before"]) == 0
+    run(["fsfreeze", "--freeze", disk.path])
+    try:
+        assert cluster.produce("t", [b"waits"], timeout_ms=1) != 0
+        wait_for(lambda: "one of its disks does not respond" in tool(cluster, "balancer status").out, "the obstacle", 30)
+    finally:
+        run(["fsfreeze", "--unfreeze", disk.path])
+    wait_for(lambda: status(cluster)["state"] == "idle", "all is well", 30)
+
+
 def test_no_command_overlooks_a_topic_that_acls_hide(make_cluster: Callable[..., Cluster]) -> None:
     acls = {"authorizer_class_name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow_everyone_if_no_acl_found": "true"}
     cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], **SETTINGS, **acls).start()

@@ -14,6 +14,7 @@ mod running;
 mod status;
 #[cfg(test)]
 mod tests;
+mod topic_defaults;
 mod view;
 
 pub use corelog_protocol::messages::extended::list_partition_reassignments_response::{
@@ -23,6 +24,7 @@ pub use markers::{Marker, Markers, Move, Reason};
 pub use plan::{DISK_MARGIN_PERCENT, Plan, PlannedMove};
 pub use reports::{REPORTED_LOGS_MAX, Report, Reports};
 pub use status::{Obstacle, State, status_request};
+pub use topic_defaults::reported_defaults;
 pub use view::{Broker, Disk, Ineligibility, Partition, Usage, View};
 
 use corelog_base::invariants::{self, Violation, require};

@@ -1,16 +1,18 @@
 //! The load that brokers report in their heartbeats.
 
 use super::planner::BYTES_MAX;
+use super::topic_defaults::deviating_brokers;
 use super::view::{Disk, Ineligibility, View};
 use corelog_base::{BrokerId, Instant, TopicPartition, Uuid};
 use corelog_metadata::MetadataImage;
-use corelog_protocol::messages::extended::broker_heartbeat_request::LogDirLoad;
+use corelog_protocol::messages::extended::broker_heartbeat_request::{LogDirLoad, TopicDefault};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A broker reports its new replicas and then its largest logs, up to this many.
 pub const REPORTED_LOGS_MAX: usize = 5000;
 const REPORTED_DIRS_MAX: usize = 256;
+const REPORTED_DEFAULTS_MAX: usize = 16;
 /// Traffic is a moving average over about this time.
 const TRAFFIC_WINDOW: Duration = Duration::from_secs(300);
 
@@ -19,6 +21,7 @@ pub struct Report {
     broker_epoch: i64,
     received: Instant,
     dirs: Vec<LogDirLoad>,
+    topic_defaults: Vec<TopicDefault>,
 }
 
 impl Report {
@@ -29,7 +32,13 @@ impl Report {
             broker_epoch,
             received,
             dirs,
+            topic_defaults: Vec::new(),
         })
+    }
+
+    /// With what [`super::reported_defaults`] gave on the broker.
+    pub fn with_defaults(self, defaults: Vec<TopicDefault>) -> Self {
+        Self { topic_defaults: defaults.into_iter().take(REPORTED_DEFAULTS_MAX).collect(), ..self }
     }
 }
 
@@ -76,12 +85,15 @@ impl Reports {
         });
         let mut view = View::of_image(image);
         let unmeasured = self.missing(image).map(|id| (id.0, Ineligibility::Unmeasured));
-        for (id, ineligibility) in unmeasured.chain(ineligible) {
+        let hung = self.0.iter().filter(|(_, it)| it.last.dirs.iter().any(|dir| dir.is_hung));
+        let hung = hung.map(|(id, _)| (id.0, Ineligibility::HungDisk));
+        let defaults = self.0.iter().map(|(id, it)| (id.0, &it.last.topic_defaults[..])).collect();
+        for (id, ineligibility) in unmeasured.chain(deviating_brokers(&view, &defaults)).chain(hung).chain(ineligible) {
             view.brokers.entry(id).and_modify(|broker| broker.ineligibility = Some(ineligibility));
         }
         let name = |topic: &Uuid, index: i32| Some(TopicPartition::new(image.topic_by_id(topic)?.name.clone(), index));
         for (id, history) in &self.0 {
-            for &LogDirLoad { total_bytes, usable_bytes, is_cordoned, ref logs } in &history.last.dirs {
+            for &LogDirLoad { total_bytes, usable_bytes, is_cordoned, ref logs, .. } in &history.last.dirs {
                 let logs =
                     logs.iter().filter_map(|log| Some((name(&log.topic_id, log.partition_index)?, log.size_bytes)));
                 view.add_disk(id.0, Disk { total_bytes, usable_bytes, is_cordoned, logs: logs.collect() });

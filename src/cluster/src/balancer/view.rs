@@ -52,6 +52,14 @@ pub enum Ineligibility {
         "unlike other brokers, it cannot reach an address that it gives its clients. Check its advertised.listeners"
     )]
     ClientAddress,
+    #[error("it advertises {0}, and so does broker {1}. Give each its own address in advertised.listeners")]
+    SharedAddress(String, i32),
+    #[error(
+        "its {0} is {1} and that of most replicas is {2}, so it could delete or refuse their records. Give all brokers the same value"
+    )]
+    TopicDefault(String, String, String),
+    #[error("one of its disks does not respond. Run `corelog doctor` there")]
+    HungDisk,
     #[error(
         "it is fenced at its own request, as during log recovery or for a full or stalled disk, so its replicas are not rebuilt. Run `corelog doctor` there, or `corelog node drain`"
     )]

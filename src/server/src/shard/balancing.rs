@@ -3,13 +3,12 @@
 
 use super::Shard;
 use corelog_base::local::Event;
-use corelog_base::{BrokerId, ErrorCode, Instant};
+use corelog_base::{BrokerId, ErrorCode};
 use corelog_cluster::balancer::{Balancer, BalancerStatus, Marker, Markers, Report, Reports, State, Step};
 use corelog_cluster::controller::{Decision, LocalNode, Mode, apply_balancer_changes};
 use corelog_config::failover::SESSION_WAIT_MIN;
 use corelog_config::{BalancerConfig, BalancerMode, LiveSettings};
 use corelog_metadata::MetadataImage;
-use corelog_protocol::messages::extended::broker_heartbeat_request::LogDirLoad;
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::cell::RefCell;
@@ -40,8 +39,8 @@ impl Balancing {
     }
 
     /// Takes the load from an accepted heartbeat. Returns whether the broker should send it with its next one.
-    pub fn exchange_load(&self, broker: BrokerId, epoch: i64, load: Vec<LogDirLoad>, now: Instant) -> bool {
-        self.received.borrow_mut().extend(Report::new(epoch, load, now).map(|report| (broker, report)));
+    pub fn exchange_load(&self, broker: BrokerId, report: Option<Report>) -> bool {
+        self.received.borrow_mut().extend(report.map(|report| (broker, report)));
         self.wanted.borrow_mut().remove(&broker)
     }
 

@@ -82,6 +82,12 @@ impl Reachability {
         own.filter(move |it| is_possible && !it.is_reached).map(|it| it.broker_id)
     }
 
+    /// Whether `witness` has reached any other broker, so that its failures are not all its own.
+    fn reaches_others(&self, witness: i32) -> bool {
+        let contacts = self.reports.get(&BrokerId(witness)).into_iter().flatten();
+        contacts.filter(|it| it.broker_id != witness).any(|it| it.is_reached)
+    }
+
     /// The brokers that get no replicas, as far as heartbeats have said so.
     pub(crate) fn ineligible(&self, image: &MetadataImage) -> BTreeMap<i32, Ineligibility> {
         let mut all = self.witnesses(image);
@@ -94,10 +100,30 @@ impl Reachability {
         let ineligibility = |failed: Vec<i32>| {
             if failed.is_empty() { Ineligibility::Unconfirmed } else { Ineligibility::Unreachable(failed) }
         };
-        ineligible.extend(
-            all.into_iter().filter(|(_, it)| !it.have_reached()).map(|(id, it)| (id.0, ineligibility(it.failed))),
-        );
+        ineligible.extend(with_shared_address(image));
+        // A follower that cannot reach its leader leaves the ISR, so one failure is enough.
+        all.retain(|_, it| !it.have_reached() || it.failed.iter().any(|witness| self.reaches_others(*witness)));
+        ineligible.extend(all.into_iter().map(|(id, it)| (id.0, ineligibility(it.failed))));
         ineligible.extend(self.fenced_on_request.iter().map(|id| (id.0, Ineligibility::FencedOnRequest)));
         ineligible
     }
+}
+
+/// Nothing tells which of them has the wrong address. One that all brokers of a listener have is meant for local clients.
+fn with_shared_address(image: &MetadataImage) -> Vec<(i32, Ineligibility)> {
+    let mut listeners = BTreeMap::<&str, BTreeMap<(&str, u16), Vec<i32>>>::new();
+    for broker in image.live_brokers() {
+        for it in broker.endpoints.iter() {
+            listeners.entry(&it.listener).or_default().entry((&it.host, it.port)).or_default().push(broker.id.0);
+        }
+    }
+    let addresses = listeners.into_values().filter(|addresses| addresses.len() > 1).flatten();
+    let shared = addresses.filter(|(_, ids)| ids.len() > 1).flat_map(|((host, port), ids)| {
+        let other = |id| if id == ids[0] { ids[1] } else { ids[0] };
+        Vec::from_iter(
+            ids.iter()
+                .map(|id| (*id, Ineligibility::SharedAddress(format!("{}:{port}", host.escape_debug()), other(*id)))),
+        )
+    });
+    shared.collect()
 }

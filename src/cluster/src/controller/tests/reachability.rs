@@ -1,13 +1,14 @@
 //! A broker that its peers cannot reach leads only if no other can.
 
-use super::quorum::Cluster;
+use super::quorum::{Cluster, registration};
 use super::topic;
 use crate::balancer::Ineligibility;
 use crate::controller::{ActiveController, ControllerConfig};
 use corelog_base::BrokerId;
 use corelog_metadata::features::METADATA_VERSION_DEFAULT;
-use corelog_protocol::messages::ElectLeadersRequest;
+use corelog_protocol::messages::broker_registration_request::Listener;
 use corelog_protocol::messages::extended::broker_heartbeat_request::PeerContact;
+use corelog_protocol::messages::{BrokerRegistrationRequest, ElectLeadersRequest};
 use std::collections::BTreeSet;
 
 fn report(cluster: &mut Cluster, witness: i32, broker_id: i32, is_reached: bool) {
@@ -98,5 +99,31 @@ fn a_new_topic_gets_an_unreachable_broker_only_as_a_follower_that_it_cannot_do_w
         let leading = BTreeSet::from_iter(partitions.values().map(|it| it.leader.0));
         let holding = BTreeSet::from_iter(partitions.values().flat_map(|it| &it.replicas).map(|id| id.0));
         assert_eq!((leading, holding), ((5 - leaders..=4).collect(), (5 - holders..=4).collect()), "{name}");
+    }
+}
+
+#[test]
+fn one_failed_link_makes_a_broker_ineligible_unless_the_witness_reaches_nobody() {
+    let mut cluster = Cluster::new(4, METADATA_VERSION_DEFAULT);
+    [1, 2].into_iter().for_each(|witness| report(&mut cluster, witness, 4, true));
+    for (reaches_another, ineligible) in [(false, vec![]), (true, vec![(4, Ineligibility::Unreachable(vec![3]))])] {
+        let contact =
+            |broker_id, is_reached| PeerContact { broker_id, broker_epoch: cluster.epoch(broker_id), is_reached };
+        let peers = [contact(4, false)].into_iter().chain(reaches_another.then(|| contact(1, true))).collect();
+        cluster.beat(3, |it| it.peers = peers);
+        assert_eq!(ineligible_brokers(&cluster), ineligible);
+    }
+}
+
+#[test]
+fn brokers_that_share_an_address_are_ineligible_unless_all_have_it() {
+    let shared = |other| Ineligibility::SharedAddress("host:1".into(), other);
+    for (ports, ineligible) in [([1, 2, 1], vec![(1, shared(3)), (3, shared(1))]), ([1, 1, 1], vec![])] {
+        let mut cluster = Cluster::new(3, METADATA_VERSION_DEFAULT);
+        for (id, port) in (1..).zip(ports) {
+            let listeners = vec![Listener { name: "CLIENT".into(), host: "host".into(), port, ..Default::default() }];
+            cluster.register(&BrokerRegistrationRequest { listeners, ..registration(id, 1) }).unwrap();
+        }
+        assert_eq!(ineligible_brokers(&cluster), ineligible);
     }
 }

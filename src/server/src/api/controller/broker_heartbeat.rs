@@ -2,6 +2,7 @@
 
 use crate::api::{Close, RequestContext};
 use corelog_base::BrokerId;
+use corelog_cluster::balancer::Report;
 use corelog_protocol::messages::extended::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use std::rc::Rc;
 
@@ -11,7 +12,9 @@ pub async fn handle(
     mut request: BrokerHeartbeatRequest,
 ) -> Result<BrokerHeartbeatResponse, Close> {
     let (broker, epoch, load) = (BrokerId(request.broker_id), request.broker_epoch, std::mem::take(&mut request.load));
-    let exchange_load = || ctx.shard.control.balancing.exchange_load(broker, epoch, load, ctx.shard.now().mono);
+    let defaults = std::mem::take(&mut request.topic_defaults);
+    let report = Report::new(epoch, load, ctx.shard.now().mono).map(|report| report.with_defaults(defaults));
+    let exchange_load = || ctx.shard.control.balancing.exchange_load(broker, report);
     let (connection, shard) = (ctx.shard.control.next_connection_id(), Rc::downgrade(&ctx.shard));
     ctx.connection
         .ending

@@ -6,6 +6,7 @@ use super::{Member, registration};
 use crate::shard::replicas::WarningKind;
 use crate::shard::{Ending, local_controller_facts};
 use corelog_base::{ErrorCode, Instant, Uuid};
+use corelog_cluster::balancer::reported_defaults;
 use corelog_cluster::peer::{PeerError, before};
 use corelog_cluster::replication::ReplicaFault;
 use corelog_log::directories::dir::LogDir;
@@ -83,6 +84,7 @@ impl Sender {
             Request::Heartbeat { epoch, want_fence, want_shut_down } => {
                 // Until the cores have their first image, it is not known what is cordoned.
                 let can_cordon = shard.image().metadata_version() >= METADATA_VERSION_CORDONING;
+                let load = self.member.load.measured.take();
                 let request = BrokerHeartbeatRequest {
                     broker_id: shard.shared.identity.node_id.0,
                     broker_epoch: epoch,
@@ -98,7 +100,12 @@ impl Sender {
                         self.member.crash_watch.peers(),
                     ]
                     .concat(),
-                    load: self.member.load.measured.take(),
+                    topic_defaults: if load.is_empty() {
+                        Vec::new()
+                    } else {
+                        reported_defaults(&shard.live().topic_defaults.config())
+                    },
+                    load,
                     differing_logs: self.differing_logs(),
                 };
                 self.heartbeat(request).await

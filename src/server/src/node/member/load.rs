@@ -53,6 +53,7 @@ pub async fn run(member: Rc<Member>) {
                     usable_bytes: signed(free),
                     is_cordoned: dir.is_cordoned(),
                     logs: logs.collect(),
+                    is_hung: dir.health().is_hung(),
                 })
             }))
         };
