@@ -129,9 +129,16 @@ impl Remedies<'_> {
             half if half >= segment_bytes => ("the older half", "retention.bytes", half),
             _ => ("all records", "retention.bytes", 0),
         };
+        let mut partitions = self.image.topic_by_name(topic).into_iter().flat_map(|it| it.partitions.values());
+        let uncommitted = match partitions.any(|it| it.isr.len() < it.replicas.len()) {
+            true => {
+                ". Replicas that are out of sync can keep its newest segments. If a disk stays full, delete the topic"
+            }
+            false => "",
+        };
         format!(
             "delete {what} of {topic}: `corelog configs {target} --alter --add-config {key}={bytes}`. \
-             Restore that key once there is space"
+             Restore that key once there is space{uncommitted}"
         )
     }
 }
