@@ -41,7 +41,7 @@ pub(super) fn deviating_brokers(view: &View, reports: &BTreeMap<i32, &[TopicDefa
     reports.iter().filter_map(|(id, defaults)| Some((*id, defaults.iter().find_map(deviation)?))).collect()
 }
 
-/// A negative one means that there is none.
+/// A negative value means unlimited. `None` if it is not a number.
 fn limit(value: &str) -> Option<u64> {
     value.parse::<i64>().ok().map(|it| it.try_into().unwrap_or(u64::MAX))
 }

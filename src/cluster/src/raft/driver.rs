@@ -32,7 +32,7 @@ const DISK_WAITS: u32 = 8;
 /// Whether its disk keeps a voter from following the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum VoterDisk {
-    /// It does not.
+    /// Writes complete in time.
     #[default]
     Healthy,
     /// A write has not completed.

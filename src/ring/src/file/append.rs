@@ -5,7 +5,7 @@
 //! (and on tmpfs, which cannot block) a plain `pwritev` on the shard is taken while the device is healthy; after a second
 //! one that waited over 5 ms the disk's threads do it until their writes are quick again, so that a slow disk stalls no shard.
 //! That leaves the first slow write on the shard, so a node with several disks never takes the risk: see [`isolate_disks`].
-//! Neither does one that a blocked shard would cost records: see [`isolate_disks_until`].
+//! A node also avoids it while a blocked shard could lose acknowledged records: see [`isolate_disks_until`].
 
 use crate::cold::residency::{KnownResidency, Residency};
 use crate::file::read_failures::ReadFailures;

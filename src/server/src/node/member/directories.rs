@@ -31,9 +31,9 @@ struct Assignment {
     directory: Uuid,
     replica: TopicIdPartition,
     /// The replica only offers to go offline. The controller declines if no other can lead.
-    /// On its return: it has had no fault since, so it stays an eligible leader replica.
+    /// For a replica that comes back online: its log is complete, so it stays an eligible leader replica.
     can_serve: bool,
-    /// An offer holds only in this one.
+    /// The controller accepts an offer only in this partition epoch.
     partition_epoch: PartitionEpoch,
     /// It leads, and could go on.
     needs_handover: bool,

@@ -65,7 +65,7 @@ struct Member {
     changed: Event,
     /// The log directories that are full or stalled, or were a moment ago.
     unwritable_dirs: RefCell<BTreeSet<Uuid>>,
-    /// The replicas without a fault that this process has offered to take offline for that.
+    /// The intact replicas that this process has offered to take offline because of a full or stalled disk.
     offered_replicas: RefCell<BTreeSet<TopicIdPartition>>,
     /// This node's own disk or controller keeps it from following the metadata.
     is_metadata_stalled: Cell<bool>,
