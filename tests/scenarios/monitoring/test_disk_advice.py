@@ -63,3 +63,23 @@ def test_the_console_names_only_topics_that_its_user_may_see(make_disk, make_bro
     browser.open(console.url()).sees("Log in").type("alice").press("Tab").type("alice-secret").press("Enter").sees("See what frees space")
     browser.open(console.url("disks")).sees("Largest topics: table")
     follow(re.sub(r"127.0.0.1:\d+", broker.address, disk["advice"]))  # the listener without a login
+
+
+def test_retention_frees_a_follower_that_went_offline_before_it_learned_the_high_watermark(make_disk, make_cluster):
+    patient = {"broker_session_timeout_ms": 120_000, "replica_lag_time_max_ms": 120_000}
+    cluster = make_cluster(*[CORELOG] * 3, controllers=[CORELOG], corelog_shards=1, **patient)
+    logs = make_disk(32).path / "data"
+    cluster[2].log_dirs = [logs]
+    cluster[2].configure(metadata_log_dir=cluster[2].directory / "metadata")
+    cluster.start()
+    for topic, replicas in {"flood": [1, 2, 3], "filler": [2]}.items():
+        cluster.create_topic(topic, [replicas])
+    cluster[3].freeze()  # holds back the high watermark
+    for _ in range(16):
+        assert cluster.produce("flood", [bytes(900_000)], acks=1, via=cluster[1]) == 0
+    wait_for(lambda: sum(it.stat().st_size for it in logs.glob("flood-0/*.log")) > 16 * 900_000, "the follower has all")
+    wait_for(lambda: cluster.produce("filler", [bytes(900_000)], acks=1, via=cluster[2]) != 0, "a full disk", within=60)
+    cluster.wait_for_state("flood", lambda state: state.offline == {2}, "the follower is offline")
+    cluster[3].thaw()
+    run([paths.CORELOG, "configs", "--bootstrap-server", cluster[1].address, "--alter", "--topic", "flood", "--add-config", "retention.bytes=0"])
+    cluster.wait_for_state("flood", lambda state: state.isr == {1, 2, 3} and not state.offline, "the follower is back")

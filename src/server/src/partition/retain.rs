@@ -52,4 +52,10 @@ impl Partition {
         let state = self.state.borrow();
         if state.log.is_offline() { None } else { state.log.expired(state.high_watermark, now) }
     }
+
+    /// Whether more segments could go if the whole log were committed.
+    pub fn has_expired_above_high_watermark(&self, now: Now) -> bool {
+        let state = self.state.borrow();
+        state.log.expired(state.log.end_offset(), now) != state.log.expired(state.high_watermark, now)
+    }
 }

@@ -139,7 +139,10 @@ impl Fetcher {
         }
         let (epoch, end_offset) = (LeaderEpoch(data.diverging_epoch.epoch), Offset(data.diverging_epoch.end_offset));
         let compaction = reported_compaction(&data);
-        let mut records = if let Some(Records::Bytes(records)) = data.records { records } else { Bytes::new() };
+        let mut records = match data.records {
+            Some(Records::Bytes(records)) if !self.is_offsets_only => records,
+            _ => Bytes::new(),
+        };
         // A full backlog refuses nothing here: the partition is not fetched again before these are written.
         partition.charge_backlog(&mut records, shard.shared.log_dirs.dirs());
         let leader = LeaderOffsets {

@@ -1,4 +1,7 @@
 //! Replica fetchers. Each core has its own connection to each leader, so fetched records never cross cores.
+//!
+//! A replica that is offline for a full disk must not rejoin the ISR, but its retention stops at its high watermark. So it
+//! fetches as a consumer, which the leader does not count, and takes only the offsets from the response.
 
 use super::fetch_response::Unfinished;
 use super::throttles::Side;
@@ -40,6 +43,8 @@ const WITH_REPLICA_STATE: i16 = 15;
 
 /// The leader, and the number among this core's fetchers for it.
 type FetcherId = (BrokerId, usize);
+/// The number of the fetcher for replicas that are offline for a full disk.
+const OFFSETS_ONLY: usize = usize::MAX;
 
 #[derive(Default)]
 pub(in crate::shard) struct Fetchers {
@@ -50,6 +55,8 @@ pub(in crate::shard) struct Fetchers {
 #[derive(Default)]
 pub(super) struct Fetcher {
     pub(super) leader: BrokerId,
+    /// It fetches as a consumer, and drops the records.
+    pub(super) is_offsets_only: bool,
     pub(super) session: RefCell<FetchSession>,
     pub(super) partition_added: Event,
     short_polls_until: Cell<Instant>,
@@ -79,6 +86,7 @@ impl Fetchers {
         let running = self.running.borrow();
         running
             .iter()
+            .filter(|(_, it)| !it.is_offsets_only)
             .map(|(id, it)| FetcherFacts { id: *id, started: it.started, fetches: it.fetches.get() })
             .collect()
     }
@@ -100,8 +108,9 @@ impl Fetchers {
         let Some((fetcher_id, _)) = wanted else { return };
         let known = running.borrow().get(&fetcher_id).cloned();
         let now = shard.now().mono;
+        let (leader, is_offsets_only) = (fetcher_id.0, fetcher_id.1 == OFFSETS_ONLY);
         let fetcher =
-            known.unwrap_or_else(|| Rc::new(Fetcher { leader: fetcher_id.0, started: now, ..Fetcher::default() }));
+            known.unwrap_or_else(|| Rc::new(Fetcher { leader, is_offsets_only, started: now, ..Fetcher::default() }));
         fetcher.session.borrow_mut().add(id);
         fetcher.short_polls_until.set(now.plus(SHORT_POLLS_FOR));
         fetcher.partition_added.notify();
@@ -137,15 +146,18 @@ impl Fetcher {
         let live = shard.live();
         let (timeout, wait_max) = (live.replication.socket_timeout, live.replication.fetch_wait_max);
         let version = connection.version(ApiKey::Fetch, timeout).await?;
-        let may_pipeline =
-            self.session.borrow().is_new() && !self.is_plain_leader.get() && live.replication.fetch_min_bytes == 1;
+        let may_pipeline = self.session.borrow().is_new()
+            && !self.is_plain_leader.get()
+            && !self.is_offsets_only
+            && live.replication.fetch_min_bytes == 1;
         let round_trip_time = match live.replication.pipeline_rtt_min.filter(|_| may_pipeline) {
             Some(min) => Box::pin(connection.round_trip_time(min, timeout.min(DEAD_AFTER))).await?,
             None => None,
         };
         round_trip_time.inspect(|time| self.round_trip_time.set(*time));
         let now = shard.now().mono;
-        let next = self.session.borrow_mut().next_request(now, |id| next_position(shard, id));
+        let position = if self.is_offsets_only { position_for_retention } else { next_position };
+        let next = self.session.borrow_mut().next_request(now, |id| position(shard, id));
         let until_retry = self.session.borrow().next_retry().map(|at| at.since(now));
         let added = self.partition_added.listen();
         let Some(next) = next else {
@@ -185,13 +197,18 @@ impl Fetcher {
 }
 
 fn fetcher_for(shard: &Shard, id: &TopicIdPartition) -> Option<(FetcherId, LeaderEpoch)> {
-    let (leader, epoch) = shard.partition(id).filter(|_| shard.replication.started.get())?.follows()?;
+    let partition = shard.partition(id).filter(|_| shard.replication.started.get())?;
+    let (leader, epoch) = partition.follows()?;
     let node = shard.shared.identity.node_id;
     let directory = shard
         .with_image(|image| Some(image.partition(id).filter(|it| it.replicas.contains(&node))?.directory_of(node)))?;
     // Fetching would take an offline replica back into the ISR. An incomplete one has no other way out of the ELR.
-    if directory == Uuid::LOST && shard.shared.replica_faults.get(id) != Some(ReplicaFault::Incomplete) {
-        return None;
+    if directory == Uuid::LOST {
+        match shard.shared.replica_faults.get(id) {
+            Some(ReplicaFault::Incomplete) => {}
+            None if partition.with_log(|log| log.health().is_full()) => return Some(((leader, OFFSETS_ONLY), epoch)),
+            _ => return None,
+        }
     }
     if shard.with_image(|image| image.broker(node).is_some_and(|it| it.in_controlled_shutdown)) && !is_in_isr(shard, id)
     {
@@ -246,6 +263,13 @@ pub(super) fn next_position(shard: &Rc<Shard>, id: &TopicIdPartition) -> Result<
         runtime::spawn_background(flush(shard.clone(), partition)).detach();
     }
     if durable < required { Err(SHORT_POLL) } else { Ok(position) }
+}
+
+/// The same for a replica that is offline for a full disk. It asks only while a higher high watermark would free space.
+fn position_for_retention(shard: &Rc<Shard>, id: &TopicIdPartition) -> Result<FetchPosition, Duration> {
+    let partition = shard.partition(id).filter(|it| it.has_expired_above_high_watermark(shard.now()));
+    let healthy = partition.filter(|_| shard.shared.replica_faults.get(id).is_none());
+    healthy.and_then(|it| it.fetch_position()).ok_or(THROTTLE_WAIT_MAX)
 }
 
 /// In-sync partitions share the response, and wait while a large piece of a throttled one is sent and written. On a slow
@@ -307,6 +331,9 @@ pub(super) fn fetch_request(
         pipelined,
         ..FetchRequest::default()
     };
+    if fetcher.is_offsets_only {
+        return FetchRequest { max_bytes: 1, ..request };
+    }
     let replica_id = shard.shared.identity.node_id.0;
     if version < WITH_REPLICA_STATE {
         return FetchRequest { replica_id, ..request };
