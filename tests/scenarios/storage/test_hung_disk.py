@@ -376,3 +376,21 @@ def test_rolls_checkpoints_and_retention_go_on_beside_a_hung_disk(disk, make_bro
             wait_for(lambda: len(list(healthy.glob(f"{topic}-0/*.log"))) == 1, "the old segment is deleted", 30)
     finally:
         disk.device.process.send_signal(signal.SIGCONT)
+
+
+def test_a_new_partition_on_hung_disks_gives_way_to_a_healthy_replica_and_raises_no_alarm_of_loss(large_disk, make_cluster):
+    cluster = make_cluster(*[CORELOG_NODE] * 3, controllers=[CORELOG_NODE], corelog_shards=1, corelog_log_dir_stall_timeout_ms=3000)
+    for node in cluster[1], cluster[2]:
+        node.log_dirs = [large_disk.path / str(node.id)]
+        node.configure(metadata_log_dir=node.directory / "metadata", corelog_log_dir_isolation_enable="true")
+    cluster.start()
+    with frozen(large_disk):
+        for topic, replicas in {"hung": [1, 2], "mixed": [1, 3]}.items():
+            assignments = [{"PartitionIndex": 0, "BrokerIds": replicas}]
+            cluster.ask(19, 5, cluster[3], Topics=[{"Name": topic, "NumPartitions": -1, "ReplicationFactor": -1, "Assignments": assignments}])
+        cluster.wait_for_leader("mixed", 3)
+        cluster.wait_for_state("hung", lambda state: state.offline, "a replica gives way")
+    for topic in "hung", "mixed":
+        cluster.wait_for_state(topic, lambda state: len(state.isr) == 2 and not state.offline, "both replicas are back")
+        wait_for(lambda: cluster.produce(topic, [b"new"]) == 0, "a write succeeds")
+    assert not [line for node in cluster.nodes for line in node.read_log().splitlines() if "unclean" in line and " WARN " in line]

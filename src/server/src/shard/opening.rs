@@ -1,7 +1,7 @@
 //! Opening the logs of the partitions this core gained.
 
 use super::hung_disks::{goes_on_without_slow_disks, is_started_member};
-use super::{Shard, repair};
+use super::{CONTROLLER, Shard, repair};
 use crate::partition::Partition;
 use crate::shard::replicas::WarningKind;
 use corelog_base::{TopicIdPartition, TopicPartition};
@@ -122,18 +122,25 @@ impl DiskWait<'_> {
     }
 }
 
-/// The replica is offline until a retry finds its name free. The controller hears of a new one only if the disk hangs: if all
-/// replicas gave way at a slow moment, it would take an unclean election to bring one back.
+/// The replica is offline until a retry finds its name free. A new one only offers to give way, once its disk is known to hang:
+/// if all replicas had a fault, it would take an unclean election to bring one back.
 fn open_later(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition) {
     const CAUSE: &str = "its log directory makes no progress";
-    let is_hung = shard.shared.log_dirs.of_partition(name).is_some_and(|dir| dir.health().is_hung());
-    if shard.is_member() && (is_hung || may_have_records(shard, &id)) {
+    if shard.is_member() && may_have_records(shard, &id) {
         repair::set_fault(shard, id, name, ReplicaFault::NoResources, CAUSE);
     } else {
         tracing::warn!(topic = %name.topic, partition = %name, error = CAUSE, "cannot open the log; retrying");
         shard.maintenance.full_disks.retry_later(shard, id);
+        check_directory(shard, id);
     }
     shard.replicas.set_offline(id);
+}
+
+/// Has the first core tell the controller if the replica gives way, or is back.
+fn check_directory(shard: &Shard, id: TopicIdPartition) {
+    if shard.is_member() {
+        shard.post(CONTROLLER, move |first| first.membership.check_directories([id]));
+    }
 }
 
 fn may_have_records(shard: &Shard, id: &TopicIdPartition) -> bool {
@@ -156,6 +163,7 @@ pub(super) async fn reopen_logs(shard: Rc<Shard>) -> bool {
         if let Some((partition, registration)) = shard.partition(&id).zip(shard.image().partition(&id)) {
             shard.replication.apply_registration(&shard, &partition, registration.clone());
             shard.replication.fetchers.assign(&shard, id);
+            check_directory(&shard, id);
         }
     }
     shard.coordinators.follow_leadership(&shard);

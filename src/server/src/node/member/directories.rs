@@ -110,11 +110,14 @@ fn unreported_assignment(member: &Member, image: &MetadataImage, id: TopicIdPart
     let topic = image.topic_by_id(&id.topic_id).filter(|_| image.metadata_version() >= METADATA_VERSION_DIRECTORIES)?;
     let partition = topic.partition(id.partition).filter(|p| p.replicas.contains(&node))?;
     let (recorded, standing) = (partition.directory_of(node), ReplicaStanding::of(image, partition, node));
-    let actual = dirs.directory_id(&TopicPartition::new(topic.name.clone(), id.partition));
+    let name = TopicPartition::new(topic.name.clone(), id.partition);
+    let actual = dirs.directory_id(&name);
     let fault = shared.replica_faults.get(&id);
     // A disk often stalls before it fails. Its replicas stay offline under its own id, which lets the balancer rebuild them.
     let has_failed = |dir| image.broker(node).is_some_and(|broker| !broker.is_online(dir));
-    let is_withdrawn = |dir| member.unwritable_dirs.borrow().contains(&dir) && !has_failed(dir);
+    let waits_for_disk =
+        || dirs.of_partition(&name).is_some_and(|dir| dir.health().is_hung()) && shared.busy_names.contains(&name);
+    let is_withdrawn = |dir| (member.unwritable_dirs.borrow().contains(&dir) || waits_for_disk()) && !has_failed(dir);
     let (must_be_offline, partition_epoch) =
         (standing.must_be_offline(fault, !actual.is_some_and(is_withdrawn)), partition.partition_epoch);
     let mut offered = member.offered_replicas.borrow_mut();

@@ -23,7 +23,7 @@ impl BusyNames {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(in crate::shard) fn contains(&self, name: &TopicPartition) -> bool {
+    pub fn contains(&self, name: &TopicPartition) -> bool {
         self.turns().contains_key(name)
     }
 
