@@ -226,10 +226,12 @@ fn watch<T>(
             None => step_locally(session, &mut local)?,
         };
         let markers = observe::markers(&mut session.cluster)?;
-        if let Some(outcome) = outcome(&status, &markers).filter(|_| *status.state != *State::Starting.name()) {
+        let is_starting = *status.state == *State::Starting.name();
+        if let Some(outcome) = outcome(&status, &markers).filter(|_| !is_starting) {
             return Ok(outcome);
         }
-        let work = report::work_left(&status).map_or("Waiting.".into(), |work| format!("Left: {work}."));
+        let waiting = if is_starting { "Waiting. Not all brokers have reported their disks yet." } else { "Waiting." };
+        let work = report::work_left(&status).map_or(waiting.into(), |work| format!("Left: {work}."));
         let text = work + &report::reasons(&status.obstacles, status.obstacle_count as usize);
         if text != printed && (session.elapsed() >= printed_at + PROGRESS_INTERVAL || session.has_timed_out()) {
             session.say(&text)?;
