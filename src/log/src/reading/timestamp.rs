@@ -7,9 +7,10 @@ use crate::format::index::{OffsetEntry, TimeEntry, floor_in_file, last_in_file};
 use crate::reading::read::SegmentView;
 use crate::reading::walk::{BatchPlace, Walk};
 use corelog_base::{Offset, TimestampMs};
-use corelog_record::BatchView;
 use corelog_record::scan::scan;
+use corelog_record::{BatchHeader, BatchView, Compression};
 use corelog_ring::file::File;
+use corelog_ring::runtime;
 use std::io;
 use std::ops::ControlFlow;
 
@@ -24,6 +25,8 @@ pub struct TimestampOffset {
 
 /// How much a batch may unpack to while a record is looked for in it; beyond, the batch itself is the answer.
 const UNPACKED_MAX: u64 = 1 << 30;
+/// A larger batch, or a compressed one, is searched on another thread.
+const SCANNED_ON_CORE_BYTES_MAX: usize = 128 << 10;
 
 /// So many batches after the one a closed segment's time index ends with are looked at: had the file lost its end, the
 /// next one would be later.
@@ -109,14 +112,16 @@ impl TimestampLookup {
                 continue;
             }
             let mut begin = segment.begin_for(timestamp, self.start).await?;
-            let matches = |b: &BatchPlace| b.max_timestamp >= timestamp && b.last >= self.start;
+            let start = self.start;
+            let matches = |b: &BatchPlace| b.max_timestamp >= timestamp && b.last >= start;
             // A batch keeps its timestamp when compaction empties it.
             while let Some((place, file)) = segment.find(begin, matches).await? {
-                let found = record_in(&file, &place, |t, offset| t >= timestamp && offset >= self.start).await?;
+                let found = record_in(&file, &place, move |t, offset| t >= timestamp && offset >= start).await?;
                 if found.is_some() {
                     return Ok(found);
                 }
                 begin = place.position.saturating_add(place.size);
+                runtime::yield_now().await;
             }
         }
         Ok(None)
@@ -135,7 +140,7 @@ impl TimestampLookup {
         let Some((place, file)) = segment.find(begin, |b| b.max_timestamp == max.timestamp).await? else {
             return Ok(None);
         };
-        record_in(&file, &place, |t, _| t == max.timestamp).await
+        record_in(&file, &place, move |t, _| t == max.timestamp).await
     }
 }
 
@@ -247,19 +252,30 @@ impl TimeView {
 async fn record_in(
     file: &File,
     place: &BatchPlace,
-    matches: impl Fn(TimestampMs, Offset) -> bool,
+    matches: impl Fn(TimestampMs, Offset) -> bool + Send + 'static,
 ) -> Result<Option<TimestampOffset>, ReadError> {
-    let bytes = file.read(u64::from(place.position), place.size as usize).await?;
+    let (bytes, place) = (file.read(u64::from(place.position), place.size as usize).await?, *place);
+    let is_compressed = BatchHeader::of(&bytes).is_some_and(|it| it.compression() != Some(Compression::None));
+    let is_costly = is_compressed || bytes.len() > SCANNED_ON_CORE_BYTES_MAX;
+    let search = move || search_batch(&bytes, &place, matches);
+    Ok(if is_costly { runtime::blocking_for_requests(search).await } else { search() })
+}
+
+fn search_batch(
+    bytes: &[u8],
+    place: &BatchPlace,
+    matches: impl Fn(TimestampMs, Offset) -> bool,
+) -> Option<TimestampOffset> {
     let whole = TimestampOffset { timestamp: place.max_timestamp, offset: place.last };
-    let Ok(batch) = BatchView::parse(&bytes) else { return Ok(Some(whole)) };
+    let Ok(batch) = BatchView::parse(bytes) else { return Some(whole) };
     let visit = |record: corelog_record::scan::RecordPlace| {
         if matches(record.timestamp, record.offset) { ControlFlow::Break(record) } else { ControlFlow::Continue(()) }
     };
-    Ok(match scan(&batch, UNPACKED_MAX, visit) {
+    match scan(&batch, UNPACKED_MAX, visit) {
         Ok(found) => found.map(|r| TimestampOffset { timestamp: r.timestamp, offset: r.offset }),
         Err(error) => {
             tracing::warn!(%error, "timestamp lookup skipped the unreadable batch at offset {}", place.base);
             Some(whole)
         }
-    })
+    }
 }

@@ -4,6 +4,7 @@ use crate::segment::BatchMeta;
 use corelog_base::Offset;
 use corelog_record::header::HEADER_LEN;
 use corelog_ring::file::File;
+use corelog_ring::runtime;
 use std::io;
 
 /// A batch found in a segment.
@@ -25,14 +26,17 @@ pub(crate) struct Walk {
     window_at: u32,
     /// Bytes of the next read: one header, unless the batches are small.
     read_bytes: usize,
+    reads: u32,
 }
 
 /// What a walk reads at once after a small batch.
 const WINDOW: usize = 8 * 1024;
+/// A read from the page cache does not yield, and a walk can cover a whole segment.
+const READS_PER_TURN: u32 = 64;
 
 impl Walk {
     pub(crate) fn new(file: File, position: u32, end: u32) -> Self {
-        Self { file, position, end, window: bytes::Bytes::new(), window_at: 0, read_bytes: HEADER_LEN }
+        Self { file, position, end, window: bytes::Bytes::new(), window_at: 0, read_bytes: HEADER_LEN, reads: 0 }
     }
 
     /// The next batch; `None` at the end.
@@ -42,6 +46,10 @@ impl Walk {
         }
         let mut place = self.in_window();
         if place.is_none() {
+            self.reads += 1;
+            if self.reads.is_multiple_of(READS_PER_TURN) {
+                runtime::yield_now().await;
+            }
             self.window = self.file.read(u64::from(self.position), self.read_bytes).await?;
             self.window_at = self.position;
             place = self.in_window();

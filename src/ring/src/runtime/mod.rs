@@ -1,6 +1,7 @@
 //! One pinned thread and executor per core; tasks, timers and the blocking pool.
 
 pub(crate) mod activity;
+mod client_jobs;
 mod config;
 mod disk;
 pub(crate) mod packing;
@@ -20,6 +21,7 @@ use crate::runtime::timer::Sleep;
 use corelog_base::Instant;
 use std::time::Duration;
 
+pub use client_jobs::{ClientKey, blocking_for_client};
 pub use config::RingConfig;
 pub use disk::Disk;
 pub(crate) use pool::THREADS_MAX as POOL_THREADS_MAX;

@@ -4,6 +4,7 @@
 //! by all of them. Threads start when there is work and none is free, and end after ten idle seconds. They do not inherit
 //! the pinning of the shard that started them.
 
+use super::client_jobs::ClientJobs;
 use super::doorbell::RemoteWaker;
 use super::process::limits;
 use super::sim;
@@ -31,7 +32,7 @@ const COPY_THREADS_MAX: usize = 256;
 const MEMORY_PER_REQUEST_THREAD: usize = 256 << 20;
 const IDLE_THREAD_ENDS_AFTER: Duration = Duration::from_secs(10);
 
-type Job = Box<dyn FnOnce() + Send>;
+pub(super) type Job = Box<dyn FnOnce() + Send>;
 
 #[derive(Default)]
 struct State {
@@ -58,7 +59,8 @@ pub(super) struct Group {
     pub opens: Pool,
     pub background: Pool,
     /// For work whose cost a client chooses.
-    requests: Pool,
+    pub requests: Pool,
+    pub client_jobs: ClientJobs,
     /// For consumers that wait for a disk.
     pub reads: Pool,
     /// For consumers' calls that the kernel usually answers from memory.
@@ -134,13 +136,15 @@ impl Groups {
         let (index, groups) = GROUP.get();
         let index = if index == CONTROL_GROUP { index } else { index % (groups / disks.max(1)).max(1) };
         self.0[index].get_or_init(|| {
+            let request_threads = request_threads(limits::part_of_memory(groups));
             Box::new(Group {
                 general: Pool::new(THREADS_MAX),
                 appends: Pool::new(THREADS_MAX),
                 awaited: Pool::new(THREADS_MAX),
                 opens: Pool::new(THREADS_MAX),
                 background: Pool { gives_way: true, ..Pool::new(THREADS_MAX) },
-                requests: Pool::new(request_threads(limits::part_of_memory(groups))),
+                requests: Pool::new(request_threads),
+                client_jobs: ClientJobs::new(request_threads),
                 reads: Pool::new(THREADS_MAX),
                 lookups: Pool::new(THREADS_MAX),
                 files: Pool::new(THREADS_MAX),

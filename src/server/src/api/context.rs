@@ -14,11 +14,12 @@ use corelog_base::state_budget::{Account, AccountId, StateKind, User};
 use corelog_base::{BrokerId, ErrorCode, Now};
 use corelog_config::SecurityProtocol;
 use corelog_protocol::{ApiKey, Message, Str};
+use corelog_ring::runtime::ClientKey;
 use corelog_security::Principal;
 use corelog_security::sasl::Session;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -246,6 +247,16 @@ impl RequestContext {
             *known = Some((account.id(), account));
         }
         known.as_ref().map(|(id, _)| *id)
+    }
+
+    /// Tells this connection from nearly all others, by its port and the end of its address.
+    #[inline]
+    pub fn client_key(&self) -> ClientKey {
+        let address = match self.connection.peer.ip() {
+            IpAddr::V4(ip) => ip.to_bits(),
+            IpAddr::V6(ip) => ip.to_bits() as u32,
+        };
+        address << u16::BITS | u32::from(self.connection.peer.port())
     }
 
     /// The client's id or the empty string, as Kafka logs it.

@@ -5,6 +5,7 @@ use corelog_base::state_budget::AccountId;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
 use corelog_log::gaps::Compaction;
 use corelog_log::{FileRange, Guard, Verification};
+use corelog_ring::runtime::ClientKey;
 use std::sync::Arc;
 
 /// The `acks` of a produce request.
@@ -44,6 +45,8 @@ pub struct AppendAsk {
     pub verification: Verification,
     /// Who is charged if the producer id is new to the partition.
     pub user: Option<AccountId>,
+    /// Connections take turns in the checks that leave the core.
+    pub client: ClientKey,
     /// The request has used up its time on this core, so the batch is queued.
     pub is_deferred: bool,
     /// The most records that an error names.

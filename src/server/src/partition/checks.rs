@@ -168,7 +168,7 @@ impl Partition {
         let check = |it: &QueuedAppend| self.with_log(|log| log.check_elsewhere(it.ask.records.clone(), now.wall));
         let first = check(queued);
         let later: Vec<Check> = self.checks.queue.borrow().iter().take(BATCHES_PER_JOB_MAX - 1).map(check).collect();
-        let job = runtime::blocking_for_requests(move || {
+        let job = runtime::blocking_for_client(queued.ask.client, move || {
             let began = clock::mono();
             let first = first.run();
             let in_time = later.into_iter().take_while(|_| clock::mono().since(began) < JOB_TIME_MAX);

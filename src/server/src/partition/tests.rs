@@ -40,6 +40,7 @@ pub(super) fn ask(acks: RequiredAcks) -> AppendAsk {
     batch.append(now().wall, None, Some(b"value"), &[]);
     AppendAsk {
         user: None,
+        client: 0,
         is_deferred: false,
         record_errors_max: u16::MAX,
         records: batch.build(),

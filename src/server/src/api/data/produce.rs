@@ -134,6 +134,7 @@ impl Appends {
             version: ctx.api_version,
             verification: id.map_or(Verification::Off, |_| in_transaction::verification(ctx)),
             user: ctx.account_id(),
+            client: ctx.client_key(),
             is_deferred: false,
             record_errors_max: 0,
         };
