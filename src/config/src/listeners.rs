@@ -71,9 +71,13 @@ pub struct ListenerConfig {
 impl ListenerConfig {
     /// True where nobody but this machine reaches it.
     pub fn is_loopback(&self) -> bool {
-        let address = self.host.parse::<std::net::IpAddr>();
-        self.host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
+        is_loopback(&self.host)
     }
+}
+
+/// Whether only the machine itself can reach `host`.
+pub fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse::<std::net::IpAddr>().is_ok_and(|it| it.is_loopback())
 }
 
 /// As the property writes it: `NAME://host:port`, IPv6 in brackets.

@@ -300,7 +300,7 @@ def test_a_broker_with_a_shorter_retention_gets_nothing_until_that_is_corrected(
     cluster = make_cluster(*[CORELOG] * 3, controllers=[CORELOG], corelog_balancer_mode="auto", log_retention_ms=-1, **SETTINGS)
     cluster[3].configure(log_retention_ms=None)
     create_topic(cluster.start(), 2, 2, batches=1)
-    wait_for(lambda: "its log.retention.ms is 604800000 and that of most replicas is -1" in tool(cluster, "balancer status").out, "the obstacle", 30)
+    wait_for(lambda: "its log.retention.ms is 604800000 and that of broker 1 is -1" in tool(cluster, "balancer status").out, "the obstacle", 30)
     assert set(replica_counts(cluster)) == {1, 2}
     tool(cluster, "configs --alter --entity-type brokers --entity-default --add-config log.retention.ms=-1")
     tool(cluster, "node add 3")
@@ -333,3 +333,20 @@ def test_no_command_overlooks_a_topic_that_acls_hide(make_cluster: Callable[...,
     for line in "node remove 2", "reassign-partitions --generate --remove-broker 2":
         said = tool(cluster, line, 1)
         assert "may not describe" in said.out + said.err
+
+
+def test_may_stop_counts_the_replicas_of_a_reassignment_as_the_leader_does(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(*[CORELOG] * 3, controllers=[CORELOG], **SETTINGS).start()
+    cluster.create_topic("t", [[1, 2]], min_insync_replicas=2)
+    cluster[3].stop()
+    cluster.reassign("t", [3], wait=False)
+    cluster.wait_for_state("t", lambda state: state.replicas == [3, 1, 2], "the reassignment")
+    assert "would have 1 of 3 replicas in sync, and needs 2" in tool(cluster, "node may-stop 2", 1).out
+
+
+def test_the_status_after_a_drain_names_a_dead_broker(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(*[CORELOG] * 3, controllers=[CORELOG], **SETTINGS).start()
+    cluster.create_topic("t", [[1, 2]])
+    tool(cluster, "node drain 3")
+    cluster[2].stop()
+    wait_for(lambda: "Broker 2 is down" in tool(cluster, "balancer status").out, "the obstacle")

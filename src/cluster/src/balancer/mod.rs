@@ -158,6 +158,10 @@ impl Balancer {
         }
         self.update_plan(view, config, goals, now);
         obstacles.extend_from_slice(&self.plan.obstacles);
+        // The marker of a finished drain keeps the balancer running.
+        if config.mode == BalancerMode::Off && !has_request {
+            obstacles.extend(self.outages.down().map(Obstacle::Down).chain(status::lagging_brokers(view)));
+        }
         let mut pace = Pace::new(view, config, &self.running.moves());
         if !is_proposal {
             self.start_moves(view, &mut pace, &mut changes, &mut obstacles);

@@ -1,9 +1,9 @@
 //! The load that brokers report in their heartbeats.
 
 use super::planner::BYTES_MAX;
-use super::topic_defaults::deviating_brokers;
+use super::topic_defaults::{deviating_brokers, wrong_clocks};
 use super::view::{Disk, Ineligibility, View};
-use corelog_base::{BrokerId, Instant, TopicPartition, Uuid};
+use corelog_base::{BrokerId, Instant, TimestampMs, TopicPartition, Uuid};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::messages::extended::broker_heartbeat_request::{LogDirLoad, TopicDefault};
 use std::collections::BTreeMap;
@@ -22,6 +22,8 @@ pub struct Report {
     received: Instant,
     dirs: Vec<LogDirLoad>,
     topic_defaults: Vec<TopicDefault>,
+    /// How far the broker's clock is ahead of the controller's.
+    clock_ahead_ms: Option<i64>,
 }
 
 impl Report {
@@ -33,12 +35,18 @@ impl Report {
             received,
             dirs,
             topic_defaults: Vec::new(),
+            clock_ahead_ms: None,
         })
     }
 
     /// With what [`super::reported_defaults`] gave on the broker.
     pub fn with_defaults(self, defaults: Vec<TopicDefault>) -> Self {
         Self { topic_defaults: defaults.into_iter().take(REPORTED_DEFAULTS_MAX).collect(), ..self }
+    }
+
+    /// `sent_ms` is the broker's wall clock, or zero if it sent none.
+    pub fn with_clock(self, sent_ms: i64, received: TimestampMs) -> Self {
+        Self { clock_ahead_ms: (sent_ms != 0).then(|| sent_ms.saturating_sub(received.0)), ..self }
     }
 }
 
@@ -88,7 +96,10 @@ impl Reports {
         let hung = self.0.iter().filter(|(_, it)| it.last.dirs.iter().any(|dir| dir.is_hung));
         let hung = hung.map(|(id, _)| (id.0, Ineligibility::HungDisk));
         let defaults = self.0.iter().map(|(id, it)| (id.0, &it.last.topic_defaults[..])).collect();
-        for (id, ineligibility) in unmeasured.chain(deviating_brokers(&view, &defaults)).chain(hung).chain(ineligible) {
+        let clocks = self.0.iter().filter_map(|(id, it)| Some((id.0, it.last.clock_ahead_ms?))).collect();
+        let holders = view.holders();
+        let deviating = deviating_brokers(&holders, &defaults).into_iter().chain(wrong_clocks(&holders, &clocks));
+        for (id, ineligibility) in unmeasured.chain(deviating).chain(hung).chain(ineligible) {
             view.brokers.entry(id).and_modify(|broker| broker.ineligibility = Some(ineligibility));
         }
         let name = |topic: &Uuid, index: i32| Some(TopicPartition::new(image.topic_by_id(topic)?.name.clone(), index));

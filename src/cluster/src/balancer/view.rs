@@ -55,9 +55,17 @@ pub enum Ineligibility {
     #[error("it advertises {0}, and so does broker {1}. Give each its own address in advertised.listeners")]
     SharedAddress(String, i32),
     #[error(
-        "its {0} is {1} and that of most replicas is {2}, so it could delete or refuse their records. Give all brokers the same value"
+        "its {0} is {1} and that of broker {2} is {3}, so it could delete or refuse records. Give all brokers the same value"
     )]
-    TopicDefault(String, String, String),
+    TopicDefault(String, String, i32, String),
+    #[error(
+        "its clock differs from that of broker {0} by {1:+} min, so it could delete or refuse records. Check both clocks"
+    )]
+    Clock(i32, i64),
+    #[error(
+        "it advertises {0}, which only its own machine can reach, unlike broker {1}. Check its advertised.listeners"
+    )]
+    LoopbackAddress(String, i32),
     #[error("one of its disks does not respond. Run `corelog doctor` there")]
     HungDisk,
     #[error(

@@ -72,7 +72,10 @@ fn of_partitions(cluster: &mut Cluster, view: &View, id: i32) -> Result<Vec<Obje
     // A broker that has just died is still in the ISR, but has not described its disks.
     let answers = |other: &&i32| **other != id && view.brokers.get(other).is_some_and(|it| !it.disks.is_empty());
     let objections = affected.into_iter().filter_map(|(at, partition)| {
-        let (left, factor) = (partition.isr.iter().filter(answers).count(), partition.replicas.len());
+        // Once an old replica is out of sync, a leader counts all replicas of a reassignment.
+        let ignored = if partition.adding.contains(&id) { partition.adding.len() } else { 0 };
+        let factor = (partition.replicas.len() + partition.removing.len()).saturating_sub(ignored);
+        let left = partition.isr.iter().filter(answers).count();
         let needed = minimums.get(&*at.topic).copied().unwrap_or(1).min(factor);
         (left < needed).then(|| Objection {
             text: format!("{at} would have {left} of {factor} replicas in sync, and needs {needed}."),

@@ -3,6 +3,7 @@
 use super::crashes::Incarnation;
 use crate::balancer::Ineligibility;
 use corelog_base::BrokerId;
+use corelog_config::listeners::is_loopback;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::messages::extended::BrokerHeartbeatRequest;
 use corelog_protocol::messages::extended::broker_heartbeat_request::PeerContact;
@@ -100,13 +101,24 @@ impl Reachability {
         let ineligibility = |failed: Vec<i32>| {
             if failed.is_empty() { Ineligibility::Unconfirmed } else { Ineligibility::Unreachable(failed) }
         };
-        ineligible.extend(with_shared_address(image));
+        ineligible.extend(with_loopback_address(image).into_iter().chain(with_shared_address(image)));
         // A follower that cannot reach its leader leaves the ISR, so one failure is enough.
         all.retain(|_, it| !it.have_reached() || it.failed.iter().any(|witness| self.reaches_others(*witness)));
         ineligible.extend(all.into_iter().map(|(id, it)| (id.0, ineligibility(it.failed))));
         ineligible.extend(self.fenced_on_request.iter().map(|id| (id.0, Ineligibility::FencedOnRequest)));
         ineligible
     }
+}
+
+/// A broker reaches its own loopback address, so its report proves nothing.
+fn with_loopback_address(image: &MetadataImage) -> Vec<(i32, Ineligibility)> {
+    let endpoints = || image.live_brokers().flat_map(|broker| broker.endpoints.iter().map(|it| (broker.id.0, it)));
+    let routable = endpoints().filter(|(_, it)| !is_loopback(&it.host));
+    let routable = BTreeMap::from_iter(routable.map(|(id, it)| (&*it.listener, id)));
+    let wrong = endpoints().filter(|(_, it)| is_loopback(&it.host)).filter_map(|(id, it)| {
+        Some((id, Ineligibility::LoopbackAddress(format!("{}:{}", it.host, it.port), *routable.get(&*it.listener)?)))
+    });
+    wrong.collect()
 }
 
 /// Nothing tells which of them has the wrong address. One that all brokers of a listener have is meant for local clients.

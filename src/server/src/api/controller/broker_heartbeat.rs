@@ -13,7 +13,9 @@ pub async fn handle(
 ) -> Result<BrokerHeartbeatResponse, Close> {
     let (broker, epoch, load) = (BrokerId(request.broker_id), request.broker_epoch, std::mem::take(&mut request.load));
     let defaults = std::mem::take(&mut request.topic_defaults);
-    let report = Report::new(epoch, load, ctx.shard.now().mono).map(|report| report.with_defaults(defaults));
+    let now = ctx.shard.now();
+    let report = Report::new(epoch, load, now.mono)
+        .map(|report| report.with_defaults(defaults).with_clock(request.wall_clock_ms, now.wall));
     let exchange_load = || ctx.shard.control.balancing.exchange_load(broker, report);
     let (connection, shard) = (ctx.shard.control.next_connection_id(), Rc::downgrade(&ctx.shard));
     ctx.connection

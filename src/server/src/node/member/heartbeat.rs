@@ -105,6 +105,7 @@ impl Sender {
                     } else {
                         reported_defaults(&shard.live().topic_defaults.config())
                     },
+                    wall_clock_ms: if load.is_empty() { 0 } else { shard.now().wall.0 },
                     load,
                     differing_logs: self.differing_logs(),
                 };

@@ -5,9 +5,9 @@
 use crate::shard::Shard;
 use crate::shard::cluster::{broker_connection, broker_node};
 use corelog_cluster::peer::{Node, before};
+use corelog_config::listeners::is_loopback;
 use corelog_protocol::ApiKey;
 use corelog_ring::{clock, net, runtime};
-use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -72,8 +72,4 @@ pub(super) fn is_ambiguous(shard: &Shard, peer: &Node) -> bool {
             .endpoint(listener)
             .is_some_and(|it| it.port == peer.port && (it.host == peer.host || (is_local && !is_loopback(&it.host))))
     })
-}
-
-fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
