@@ -14,6 +14,8 @@ use std::time::Duration;
 const UNKNOWN_OFFSET: Offset = Offset(-1);
 /// A replica that a reassignment adds has to reach a log end that is at most so old.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(2);
+/// The same if it has reached the high watermark, so that no producer waits for it. It syncs between its fetches then.
+const SYNCED_SAMPLE_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// What a fetch says about the follower that sent it.
 #[derive(Clone, Copy, Debug)]
@@ -227,12 +229,13 @@ impl Isr {
         let previous = previous.filter(|(_, end)| fetch.offset >= *end);
         let caught_up_at = if fetch.offset >= log_end { Some(now) } else { previous.map(|(at, _)| at) };
         follower.caught_up_at = caught_up_at.unwrap_or(follower.caught_up_at);
-        let is_recent = !follower.is_new || now.since(follower.caught_up_at) <= SAMPLE_AGE_MAX;
+        let has_all_committed = fetch.offset >= high_watermark.max(self.epoch_start);
+        let age_max = if has_all_committed && previous.is_some() { SYNCED_SAMPLE_AGE_MAX } else { SAMPLE_AGE_MAX };
+        let is_recent = !follower.is_new || now.since(follower.caught_up_at) <= age_max;
         let eligible = fetch.eligible && now >= follower.joins_from && is_recent;
         follower.joining = eligible && (caught_up_at.is_some() || (follower.joining && in_flight.is_some()));
         (follower.log_end, follower.log_start) = (fetch.offset, fetch.log_start);
         follower.broker_epoch = fetch.broker_epoch;
-        let has_all_committed = fetch.offset >= high_watermark.max(self.epoch_start);
         // Below the minimum ISR the high watermark stands still, and can be far behind the acknowledged records.
         let may_join = if follower.is_new { follower.joining } else { eligible };
         if !may_join || !has_all_committed || self.proposed.is_some() || self.committed.contains(&fetch.id) {

@@ -120,6 +120,27 @@ fn after_its_answer_a_leader_acknowledges_only_what_all_followers_have() {
     assert_eq!((isr.acknowledgeable_offset(Offset(30)), isr.holds_appends(second(5))), (Offset(30), false));
 }
 
+#[test]
+fn an_idle_partition_is_handed_over_only_to_followers_that_have_fetched_since_the_request() {
+    let mut isr = leader(&[1, 2], 0);
+    isr.record_fetch(fetch(2, 10), Offset(10), Offset(10), second(1));
+    isr.apply(&registration(&[1, 2], 0).merged(&Default::default()), second(2));
+    assert!(!isr.propose_handover(second(2)) && isr.awaits_fetch_of(BrokerId(2)));
+    assert!(isr.record_fetch(fetch(2, 10), Offset(10), Offset(10), second(3)));
+}
+
+#[test]
+fn a_new_replica_that_syncs_slowly_joins_only_if_no_producer_waits_for_it() {
+    for (high_watermark, at, joins) in [(0, 6, true), (15, 6, false), (0, 40, false)] {
+        let mut adding = registration(&[1], 0);
+        adding.adding_replicas = vec![BrokerId(3)];
+        let mut isr = Isr::new(&adding, Offset(0), second(0));
+        assert!(!isr.record_fetch(fetch(3, 0), Offset(10), Offset(0), second(1)));
+        assert_eq!(isr.record_fetch(fetch(3, 10), Offset(20), Offset(high_watermark), second(at)), joins);
+        assert_eq!(isr.replicated_offset(Offset(20)), Offset(if joins { 10 } else { 20 }));
+    }
+}
+
 /// Broker 3 has left the ISR by reporting its replica as offline.
 fn with_offline_follower(isr: &[i32], elr: &[i32]) -> Isr {
     let mut offline = registration(isr, 1);

@@ -1,10 +1,11 @@
 //! How a leader that could go on gives way without losing a record that it has acknowledged with acks=1.
 //!
 //! Invariant: from its answer to the controller's request until it knows the outcome, every in-sync follower has all such records.
-//! The same holds from an offer to go offline until the next partition epoch, in which the controller declines that offer.
+//! Each has also fetched since the request, so an idle partition is not handed to a broker that has just died.
+//! The first also holds from an offer to go offline until the next partition epoch, in which the controller declines that offer.
 
 use super::{Isr, UNKNOWN_OFFSET};
-use corelog_base::{Instant, Offset, PartitionEpoch};
+use corelog_base::{BrokerId, Instant, Offset, PartitionEpoch};
 use std::time::Duration;
 
 /// Appends wait at most so long for the followers, and as long again for the election.
@@ -20,6 +21,7 @@ enum Stage {
 #[derive(Debug)]
 pub(super) struct Handover {
     stage: Stage,
+    requested_at: Instant,
     /// The end of the last batch with acks=1.
     leader_acks_end: Offset,
     holds_appends_until: Instant,
@@ -33,6 +35,7 @@ impl Default for Handover {
     fn default() -> Self {
         Self {
             stage: Stage::None,
+            requested_at: Instant(0),
             leader_acks_end: UNKNOWN_OFFSET,
             holds_appends_until: Instant(0),
             offer_expires_at: Instant(0),
@@ -66,7 +69,7 @@ impl Isr {
         if self.handover.stage != Stage::None {
             return;
         }
-        self.handover.stage = Stage::Requested;
+        (self.handover.stage, self.handover.requested_at) = (Stage::Requested, now);
         // Producers would wait in vain for a follower that is far behind.
         let mut in_sync = self.followers.iter().filter(|it| self.committed.contains(&it.id));
         if in_sync.all(|it| it.log_end >= self.handover.leader_acks_end || now.since(it.caught_up_at) <= HOLD_MAX) {
@@ -80,7 +83,8 @@ impl Isr {
     pub fn propose_handover(&mut self, now: Instant) -> bool {
         let is_due = self.handover.stage == Stage::Requested
             && self.proposed.is_none()
-            && self.is_replicated(self.handover.leader_acks_end);
+            && self.is_replicated(self.handover.leader_acks_end)
+            && !self.committed.iter().any(|id| self.awaits_fetch_of(*id));
         if is_due {
             (self.handover.stage, self.handover.holds_appends_until) = (Stage::Answered, now.plus(HOLD_MAX));
         }
@@ -89,6 +93,13 @@ impl Isr {
             self.propose(self.committed.clone());
         }
         is_due || withdraws
+    }
+
+    /// Whether a handover waits for a fetch from this follower.
+    #[inline]
+    pub fn awaits_fetch_of(&self, id: BrokerId) -> bool {
+        self.handover.stage == Stage::Requested
+            && self.follower(id).is_some_and(|it| it.fetched_at < Some(self.handover.requested_at))
     }
 
     /// Whether a producer's batch has to wait before it is appended.

@@ -344,7 +344,10 @@ impl Entry {
             shard.maintenance.open_files.track(&shard.shared, partition);
             repair_damaged_indexes(shard, partition);
         }
-        let is_caught_up = in_sync && read_from == partition.written_offset() && !fetched.is_urgent();
+        // The response goes at once, and the partition stays pending for the next fetch.
+        let is_awaited = in_sync && partition.with_isr(|isr| isr.awaits_fetch_of(id)) == Some(true);
+        fetched.is_catching_up |= is_awaited;
+        let is_caught_up = in_sync && read_from == partition.written_offset() && !fetched.is_urgent() && !is_awaited;
         (fetched, is_caught_up)
     }
 }
