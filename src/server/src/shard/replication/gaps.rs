@@ -11,13 +11,15 @@ use corelog_base::{LeaderEpoch, Offset, ProducerId};
 use corelog_cluster::replication::ReplicaFault;
 use corelog_log::gaps::{Compaction, Fetch, GapHistory};
 use corelog_record::control::EndTxnMarker;
-use corelog_record::{BatchBuilder, batches};
+use corelog_record::{BatchBuilder, BatchHeader, BatchView, Records, batches};
 use corelog_ring::{errno, runtime};
 use futures_lite::future::or;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 
 const LOOK_AHEAD_BYTES_MAX: usize = 16 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 pub(super) fn record_gap(shard: Rc<Shard>, partition: Rc<Partition>, fetch: Fetch) {
     let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::GapUpdate) else { return };
@@ -46,8 +48,8 @@ async fn has_unrepaired_gap(shard: &Shard, partition: &Partition) -> bool {
 /// Keeps a producer's later commit from closing a transaction whose marker is gone.
 ///
 /// A leader removes a marker only after all records of its transaction, so each of those was aborted, is superseded or is an
-/// expired tombstone. Nothing tells which, and an abort can only keep keys, as `may_differ` warns. This aborts one such
-/// transaction, at an offset that the leader no longer uses. If there is none, the log may pass the gap.
+/// expired tombstone. This aborts one such transaction, at an offset that the leader no longer uses. If there is none, the log
+/// may pass the gap. A transaction with a tombstone stays open, as in Apache Kafka, while its commit may still follow.
 pub(super) fn end_open_transaction(
     shard: Rc<Shard>,
     partition: Rc<Partition>,
@@ -133,25 +135,73 @@ async fn transactions_without_records(
 async fn most_urgent(
     shard: &Shard,
     partition: &Partition,
-    mut open: BTreeMap<ProducerId, Offset>,
-    mut next: Offset,
+    open: BTreeMap<ProducerId, Offset>,
+    end: Offset,
 ) -> Option<Option<ProducerId>> {
-    let ((leader, _), mut bytes) = (partition.follows()?, 0);
-    while open.len() > 1 && bytes < LOOK_AHEAD_BYTES_MAX {
+    let (later, has_seen_all) = next_batches(shard, partition, &open, end).await?;
+    let mut candidates = Vec::from_iter(open);
+    candidates.sort_by_key(|(producer, first)| match later.get(producer) {
+        Some(next) if !next.is_control() => (0, next.base_offset()),
+        None => (1, *first),
+        Some(marker) => (2, marker.base_offset()),
+    });
+    for (producer, first) in candidates {
+        let epoch = partition.with_log(|log| log.producers().get(producer).map(|it| it.epoch))?;
+        // A marker may raise the epoch by one.
+        let is_marker_gone = later.get(&producer).map_or(has_seen_all, |next| {
+            i32::from(next.producer_epoch().0) > i32::from(epoch.0) + i32::from(next.is_control())
+        });
+        if is_marker_gone || !may_have_tombstone(partition, producer, first..end).await {
+            return Some(Some(producer));
+        }
+    }
+    Some(None)
+}
+
+/// The leader's first batch of each of these producers from `next` on, and whether the search has reached its log end.
+async fn next_batches(
+    shard: &Shard,
+    partition: &Partition,
+    open: &BTreeMap<ProducerId, Offset>,
+    mut next: Offset,
+) -> Option<(BTreeMap<ProducerId, BatchHeader>, bool)> {
+    let ((leader, _), mut found, mut bytes) = (partition.follows()?, BTreeMap::new(), 0);
+    while found.len() < open.len() && bytes < LOOK_AHEAD_BYTES_MAX {
         let records = match ask(shard, leader, partition.id, &(next..next.plus(1))).await {
             Answer::Records { records, .. } if batches(&records).next().is_some_and(|it| it.is_ok()) => records,
+            Answer::Records { records, is_healthy, .. } => return Some((found, records.is_empty() && is_healthy)),
             Answer::Unknown if bytes == 0 => return None,
             _ => break,
         };
         bytes += records.len();
         for header in batches(&records).map_while(Result::ok).map(|batch| *batch.header()) {
-            if open.remove(&header.producer_id()).is_some() && (!header.is_control() || open.is_empty()) {
-                return Some(Some(header.producer_id()));
+            if open.contains_key(&header.producer_id()) {
+                found.entry(header.producer_id()).or_insert(header);
             }
             next = header.next_offset();
         }
     }
-    Some(open.into_iter().min_by_key(|(_, first)| *first).map(|(producer, _)| producer))
+    Some((found, false))
+}
+
+/// Whether `producer` has written a tombstone at these offsets of this log. What cannot be read may hold one.
+async fn may_have_tombstone(partition: &Partition, producer: ProducerId, mut offsets: Range<Offset>) -> bool {
+    let has_only_values = |batch: BatchView<'_>| {
+        let (body, count) = (batch.unpacked(DECOMPRESSED_BYTES_MAX), batch.header().count());
+        body.is_ok_and(|body| Records::new(&body, count).all(|record| record.is_ok_and(|it| it.value.is_some())))
+    };
+    offsets.start = offsets.start.max(partition.start_offset());
+    while !offsets.is_empty() {
+        let Ok((records, false)) = partition.read_intact(offsets.start).await else { return true };
+        let next = runtime::blocking_in_background(move || {
+            let all = || batches(&records).map_while(Result::ok);
+            let is_clean = all().filter(|it| it.header().producer_id() == producer).all(has_only_values);
+            all().last().filter(|_| is_clean).map(|last| last.header().next_offset())
+        });
+        let Some(next) = next.await.filter(|next| *next > offsets.start) else { return true };
+        offsets.start = next;
+    }
+    false
 }
 
 fn abort(shard: &Shard, partition: &Rc<Partition>, producer: ProducerId, epoch: LeaderEpoch) -> Option<()> {
