@@ -37,9 +37,9 @@ def configure(cluster, kind, name, **configs):
     assert not errors(cluster.ask(44, 1, Resources=[{"ResourceType": kind, "ResourceName": name, "Configs": configs}]))
 
 
-def write(cluster, topic, producer=None, **records):
+def write(cluster, topic, producer=None, sequence=0, **records):
     """One batch. A value of None is a tombstone."""
-    who = (producer.who["ProducerId"], producer.who["ProducerEpoch"], 0) if producer else (-1, -1, -1)
+    who = (producer.who["ProducerId"], producer.who["ProducerEpoch"], sequence) if producer else (-1, -1, -1)
     batch = DefaultRecordBatchBuilder(2, 0, bool(producer), *who, 1 << 20)
     for offset, (key, value) in enumerate(records.items()):
         batch.append(offset, int(time.time() * 1000), key.encode(), value and value.encode(), [])
@@ -489,3 +489,41 @@ def test_a_restore_keeps_the_partition_and_yields_to_open_transactions_and_to_de
         assert f"Restored {count} records" in run([paths.CORELOG, "stray-logs", "--override", f"log.dirs={cluster[1].data}", *words]).out
     producer.end(commit=True)
     assert cluster.high_watermark("table", 1) == 0 and values(cluster[1], "table", "k0") == [None]
+
+
+def test_a_transaction_with_a_tombstone_is_not_aborted_while_its_commit_may_follow(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_tombstone_hold_max_ms=0, **PROPERTIES).start()
+    cluster.ask(10, 3, Key="any", KeyType=1)
+    cluster.wait_for_isr(TRANSACTIONS)
+    cluster.create_topic("t", [[1, 2]], **EAGER)
+    producer = TransactionalProducer(cluster, "t")
+    write(cluster, "t", gone="old")
+    write(cluster, "t", producer, gone=None)
+    cluster[1].stop()
+    write(cluster, "t", unrelated=None)
+    write(cluster, "t", producer, sequence=1, second="committed")
+    producer.end(commit=True)
+    wait_for(lambda: is_stable(cluster, "t", 0), "the marker is written")
+    compact_until_expired(cluster, "t", [2])
+    cluster.start().wait_for_isr("t")
+    replica(cluster[1], "--accept", "t-0")
+    wait_for(lambda: cluster.elect("t") == 0, "the replica leads again", 30)
+    assert table(cluster, "t", 1) == {"churn": "x", "second": "committed"}
+
+
+def test_recorded_compaction_does_not_explain_the_loss_of_the_first_segment_after_it(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], **PROPERTIES).start()
+    cluster.create_topic("t", [[1]], **EAGER, segment_bytes=1 << 20)
+    write(cluster, "t", kept="x")
+    compact_until_expired(cluster, "t", [1])
+    configure(cluster, TOPIC, "t", cleanup_policy="delete", segment_ms=3_600_000)
+    for key in "first", "second", "third", "fourth":
+        write(cluster, "t", **{key: "v" * 600_000})
+    cluster.reassign("t", [1, 2])
+    intact = cluster.wait_for_equal_replicas("t")
+    cluster[2].stop()
+    lost = next(file for file in cluster[2].partition_dir("t").glob("*.log") if b"second" in file.read_bytes())
+    for file in lost.parent.glob(f"{lost.stem}.*"):
+        file.unlink()
+    cluster.start()
+    wait_for(lambda: cluster[2].batches("t") == intact, lambda: f"the repair: {health(cluster[2])}", 30)

@@ -18,6 +18,7 @@ use crate::format::files::{FileKind, if_found, offsets_of};
 use crate::format::intact::IntactBatches;
 pub use crate::format::scan::starts_with_intact_batch;
 use crate::format::snapshot;
+use crate::gaps::GapHistory;
 use crate::producers::Producers;
 use crate::reading::walk::place_of;
 use crate::removal::replace::{ClosedSegment, Replacement, remove_cleaned};
@@ -81,7 +82,9 @@ pub struct SegmentRepair {
     pub holes: Vec<Hole>,
     /// A file is short, missing or malformed, or has damaged bytes. Otherwise a hole may be the work of compaction.
     pub has_bad_file: bool,
-    pub looks_compacted: bool,
+    /// The end of the last gap or incomplete batch that no known loss explains.
+    pub last_compaction_trace: Option<Offset>,
+    gaps: Option<Arc<GapHistory>>,
     /// The new segment, with its base offset.
     output: Option<(Output, Offset)>,
     /// `None` until the copying begins. An empty segment that only stands for a vanished one gets no markers.
@@ -120,7 +123,8 @@ impl Log {
             found_len: 0,
             holes: Vec::new(),
             has_bad_file: false,
-            looks_compacted: false,
+            last_compaction_trace: None,
+            gaps: self.gaps.clone(),
             output: None,
             lost_aborts: None,
             copied: 0,
@@ -293,10 +297,17 @@ impl SegmentRepair {
         while let Some(batch) = self.batches.as_mut().map(IntactBatches::next_batch).transpose()?.flatten() {
             if batch.bytes.start > self.surveyed.0 {
                 self.add_hole(batch.bytes.start, batch.offsets.start);
-            } else {
-                self.looks_compacted |= batch.offsets.start > self.surveyed.1;
+            } else if let gap = (self.surveyed.1..batch.offsets.start)
+                && !gap.is_empty()
+                && !self.gaps.as_ref().is_some_and(|gaps| gaps.is_lost(&gap))
+            {
+                self.last_compaction_trace = Some(gap.end);
             }
-            self.looks_compacted |= batch.header.is_some_and(|header| header.count() <= header.last_offset_delta());
+            if batch.header.is_some_and(|header| header.count() <= header.last_offset_delta())
+                && !self.gaps.as_ref().is_some_and(|gaps| gaps.is_lost(&batch.offsets))
+            {
+                self.last_compaction_trace = Some(batch.offsets.end);
+            }
             self.surveyed = (batch.bytes.end, batch.offsets.end);
             if batch.bytes.end >= limit {
                 return Ok(false);

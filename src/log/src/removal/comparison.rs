@@ -99,8 +99,9 @@ pub struct ComparedLog {
     pub start: Offset,
     /// The batch at the offset of damaged bytes is then the one that they held. Otherwise it is a later write.
     pub is_replicated: bool,
-    /// `None` unless the topic is compacted.
-    pub compacted: Option<GapHistory>,
+    /// By the topic's current policy.
+    pub is_compacted: bool,
+    pub gaps: GapHistory,
 }
 
 /// The result of a whole comparison.
@@ -172,7 +173,7 @@ impl Comparison {
             self.keys.add_current(&log.read(batch)?)
         } else {
             let is_shared = self.cursor.contains(batch)?;
-            let is_by_key = self.log.compacted.is_some()
+            let is_by_key = self.log.is_compacted
                 && (!is_shared || batch.header.is_some_and(|header| header.is_control()))
                 && self.keys.add_stray(&self.stray.read(batch)?);
             self.result.needed_until =
@@ -188,10 +189,10 @@ impl Comparison {
     fn damage_needed_until(&self) -> io::Result<Option<Offset>> {
         let (mut log, mut end) = (LogCursor::open(&self.log.dir)?, None);
         for &offset in &self.stray.damaged_at {
-            let is_compacted =
-                |gaps: &GapHistory| offset < gaps.compacted_before && !gaps.is_lost(&(offset..offset.plus(1)));
+            let gaps = &self.log.gaps;
+            let is_compacted = offset < gaps.compacted_before && !gaps.is_lost(&(offset..offset.plus(1)));
             let is_gap = log.seek(offset)?.is_some_and(|batch| batch.offsets.start > offset);
-            if !self.log.is_replicated || (is_gap && !self.log.compacted.as_ref().is_some_and(is_compacted)) {
+            if !self.log.is_replicated || (is_gap && !is_compacted) {
                 end = end.max(Some(offset.plus(1)));
             }
         }

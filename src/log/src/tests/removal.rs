@@ -173,7 +173,8 @@ fn a_stray_log_is_needed_until_the_log_has_its_batches_or_starts_after_them() {
     let path = filled(dir.path()).shared_dir();
     let stray = set_aside_log(&path, &TopicPartition::new("t", 0), Cause::Rebuild).unwrap();
     let needed_until = |start| {
-        let log = ComparedLog { dir: path.to_path_buf(), start: Offset(start), is_replicated: true, compacted: None };
+        let log =
+            ComparedLog { dir: path.to_path_buf(), start: Offset(start), is_replicated: true, ..Default::default() };
         let mut comparison = Comparison::open(&stray.join("t-0"), log).unwrap();
         let compared = (0..).find_map(|_| comparison.step(1000).unwrap()).unwrap();
         compared.needed_until.map_or(start, |end| end.0)

@@ -52,7 +52,7 @@ fn log_of(words: &str) -> TempDir {
 /// Whether the log lacks a record, and the offsets that a restore would produce.
 fn compare(stray: &str, log: &str, tombstones_removed_before: i64) -> (bool, Vec<i64>) {
     let (stray, log) = (log_of(stray), log_of(log));
-    let compared = ComparedLog { dir: log.path().into(), compacted: Some(Default::default()), ..Default::default() };
+    let compared = ComparedLog { dir: log.path().into(), is_compacted: true, ..Default::default() };
     let mut comparison = Comparison::open(stray.path(), compared).unwrap();
     let is_missing = comparison.step(u64::MAX).unwrap().unwrap().has_missing_records();
     (

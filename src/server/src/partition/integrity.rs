@@ -5,6 +5,7 @@ use super::{Partition, Reader};
 use bytes::Bytes;
 use corelog_base::local::Event;
 use corelog_base::{Offset, TopicIdPartition};
+use corelog_log::gaps::GapHistory;
 use corelog_log::{Log, Read, ReadError, ReadPlan};
 use corelog_record::legacy::{LegacyEntry, LegacyError, is_legacy};
 use corelog_record::{BatchError, BatchHeader, BatchView, HEADER_LEN};
@@ -217,7 +218,11 @@ impl Partition {
         }
         let from = base.unwrap_or(offset).max(self.start_offset());
         let (plan, bytes) = self.read_bytes(from).await?;
-        Ok(compacted_before <= from && plan.segment <= from && lacks_records(&bytes, from))
+        Ok(compacted_before <= from && plan.segment <= from && self.looks_compacted(&bytes, from))
+    }
+
+    fn looks_compacted(&self, bytes: &[u8], from: Offset) -> bool {
+        self.with_log(|log| lacks_records(bytes, from, log.gaps()))
     }
 
     /// Whether a repair may still bring back the abort marker of a record at `offset`.
@@ -318,7 +323,7 @@ impl Partition {
         Ok(match check_batches(&bytes, plan.segment, segment_end) {
             Err(why) => Verdict::Damaged(why),
             Ok(_) if self.is_unexplained_gap(offset, &plan) => {
-                let is_compacted = lacks_records(&bytes, plan.segment) || self.may_be_compacted(offset).await?;
+                let is_compacted = self.looks_compacted(&bytes, plan.segment) || self.may_be_compacted(offset).await?;
                 if is_compacted { Verdict::Compacted } else { Verdict::Gap(plan.segment) }
             }
             Ok(next) if next > offset.max(plan.segment) => Verdict::Intact(next),
@@ -328,11 +333,12 @@ impl Partition {
     }
 }
 
-/// Whether any offset from `next` to the last whole batch has no record.
-fn lacks_records(mut bytes: &[u8], mut next: Offset) -> bool {
+/// Whether any offset from `next` to the last whole batch has no record, and is not known to be lost.
+fn lacks_records(mut bytes: &[u8], mut next: Offset, gaps: &GapHistory) -> bool {
     while let Some(batch) = BatchView::parse(bytes).ok().filter(|_| !is_legacy(bytes)) {
         let header = batch.header();
-        if header.base_offset() > next || (1..=header.last_offset_delta()).contains(&header.count()) {
+        let has_gap = header.base_offset() > next && !gaps.is_lost(&(next..header.base_offset()));
+        if has_gap || (1..=header.last_offset_delta()).contains(&header.count()) {
             return true;
         }
         (next, bytes) = (header.next_offset(), &bytes[batch.bytes().len()..]);
@@ -378,7 +384,9 @@ mod tests {
                 batch.build()
             });
             let bytes = batches.concat();
-            check_batches(&bytes, Offset(1), Offset(9)).ok().map(|end| (end, lacks_records(&bytes, Offset(1))))
+            check_batches(&bytes, Offset(1), Offset(9))
+                .ok()
+                .map(|end| (end, lacks_records(&bytes, Offset(1), &GapHistory::default())))
         };
         let expected = [Some((Offset(3), false)), Some((Offset(9), true)), None, None, None];
         assert_eq!([[1, 2], [1, 8], [4, 2], [1, 9], [0, 2]].map(check), expected);

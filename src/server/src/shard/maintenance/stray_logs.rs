@@ -299,7 +299,8 @@ async fn healthy_log(shard: &Rc<Shard>, id: TopicIdPartition, flushed_to: Offset
                 dir: log.dir().to_owned(),
                 start: log.local_start_offset(),
                 is_replicated: registration.replicas.len() > 1,
-                compacted: log.config().compact.then(|| log.gaps().clone()),
+                is_compacted: log.config().compact,
+                gaps: log.gaps().clone(),
             },
             generation: log.generation(),
             replica: HealthyReplica {
@@ -330,7 +331,7 @@ async fn evidence(
     }
     let mut log = healthy_log(shard, id, Offset::ZERO).await.filter(|it| it.is_in_sync)?;
     // Newer values may have superseded the missing records by the next compaction.
-    let known = compared.filter(|(_, generation)| log.files.compacted.is_none() || *generation == log.generation);
+    let known = compared.filter(|(_, generation)| !log.files.is_compacted || *generation == log.generation);
     if let Some((compared, _)) = known {
         evidence.compared = Some(compared);
     } else {

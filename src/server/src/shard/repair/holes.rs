@@ -37,8 +37,8 @@ const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(4);
 /// A round that has read much is followed by a pause so many times as long.
 const RETRY_FACTOR: u32 = 4;
-/// So long a damaged replica stays offline, where it copies no new records.
-const OFFLINE_MAX: Duration = Duration::from_secs(3);
+/// After this time a damaged replica is `awaiting_replica`: it copies gaps again, and its moves between disks go on.
+const URGENT_FOR: Duration = Duration::from_secs(3);
 /// A log that has grown by less is not why its disk is full.
 const THREATENING_GROWTH_MIN: u64 = 1 << 20;
 const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -204,7 +204,7 @@ impl Repairer {
         loop {
             runtime::sleep(DEADLINE_CHECK_INTERVAL).await;
             let (Ok(partition), waited) = (self.partition(), shard.now().mono.since(begun)) else { continue };
-            if waited >= OFFLINE_MAX {
+            if waited >= URGENT_FOR {
                 _ = self.advance(ReplicaFault::AwaitingReplica);
             }
             if waited >= reader_wait || self.is_loss_accepted() {
@@ -312,13 +312,15 @@ impl Repairer {
         while !self.on(segment, SegmentRepair::survey).await? {}
         let partition = self.partition()?;
         let cleaned = self.shard.shared.log_dirs.of_partition(&self.name).and_then(|dir| dir.cleaned(&self.name));
-        let is_compacted =
-            cleaned.max(Some(self.compaction.finished_before)) > Some(base) || locked(segment).looks_compacted;
+        let last_trace = locked(segment).last_compaction_trace;
+        let is_compacted = cleaned.max(Some(self.compaction.finished_before)) > Some(base) || last_trace.is_some();
         let may_be_compacted = is_compacted || cleaned.is_some() || partition.with_log(|log| log.config().compact);
         let is_whole = {
             let found = locked(segment);
-            self.last_compacted.update(|last| last.max(found.looks_compacted.then_some(base)));
-            let is_explained = is_compacted && (cleaned.is_none() || found.end() <= self.compaction.started_before);
+            self.last_compacted.update(|last| last.max(last_trace.and(Some(base))));
+            // Only compaction that the history does not know may have gone further.
+            let is_unrecorded = cleaned.is_none() && last_trace > Some(self.compaction.started_before);
+            let is_explained = is_compacted && (is_unrecorded || found.end() <= self.compaction.started_before);
             !found.has_bad_file && (is_explained || found.holes.is_empty())
         };
         if is_whole || locked(segment).end() <= partition.start_offset() {
@@ -338,7 +340,7 @@ impl Repairer {
             self.abandon(segment).await;
         }
         // Compaction works from the start of a log, so its traces explain an earlier gap, whatever the topic's policy is now.
-        // A known loss leaves the same traces.
+        // After a known loss, those are no evidence.
         if rewritten == Err(Obstacle::AbsentReplica)
             && self.last_compacted.get() > Some(base)
             && !locked(segment).has_bad_file
