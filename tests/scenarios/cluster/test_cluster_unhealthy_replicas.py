@@ -822,3 +822,36 @@ def test_only_the_replicas_of_a_tiered_topic_are_offline(make_cluster):
     configure(remote_storage_enable="false", remote_log_delete_on_disable="true")
     assert read(cluster, "switched") == [b"before"]
     cluster.wait_for_isr("switched")
+
+
+def test_a_damaged_leader_stays_when_its_follower_has_died_unnoticed(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], broker_session_timeout_ms=8000).start()
+    segments = with_segments(cluster, "t", replicas=[1, 2])
+    cluster[2].freeze()
+    DAMAGE["short-segment"](segments)
+    partitions = [{"Partition": 0, "FetchOffset": 3, "PartitionMaxBytes": 1 << 20, "CurrentLeaderEpoch": -1}]
+    with contextlib.suppress(ConnectionError):
+        cluster.ask(1, 11, cluster[1], ReplicaId=-1, MaxBytes=1 << 20, SessionEpoch=-1, Topics=[{"Topic": "t", "Partitions": partitions}])
+    wait_for(lambda: health(cluster[1])["replica_faults"], "the damage is found", 30)
+    wait_for(lambda: cluster.unfenced(cluster[1]) == {1}, "broker 2 is fenced", 60)
+    write(cluster, "t", b"later", via=cluster[1])
+    cluster[2].thaw()
+    wait_for_repair(cluster, "t")
+
+
+@pytest.mark.parametrize("lost", [1, 3], ids=["before", "after"])
+def test_an_accepted_loss_does_not_make_a_neighbouring_segment_that_vanishes_look_compacted(make_cluster, lost):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG]).start()
+    cluster.create_topic("t", [[1]], segment_bytes=1 << 20)
+    assert not any(cluster.produce("t", [bytes(300_000)]) for _ in range(15))
+    segments = sorted(cluster[1].partition_dir("t").glob("*.log"))
+    overwrite(segments[2], 400_000, b"damage")
+    cluster.reassign("t", [1, 2])
+    wait_for(lambda: not health(cluster[1])["replica_faults"], "the repair ends", 60)
+    replica(cluster[1], "--accept", "t-0")
+    intact = cluster.wait_for_equal_replicas("t")
+    assert len(intact) == 14
+    cluster[1].stop()
+    remove(segments[lost])
+    cluster.start()
+    wait_for(lambda: cluster[1].batches("t") == intact, lambda: f"the repair: {health(cluster[1])}", 30)

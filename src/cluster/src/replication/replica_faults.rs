@@ -19,7 +19,7 @@ pub enum ReplicaFault {
     NeedsRebuild,
     /// The log is open, but a segment is missing or corrupt.
     Damaged,
-    /// A damaged log is online, because its repair takes long or has to wait.
+    /// The repair of a damaged log takes long, or has to wait.
     AwaitingReplica,
     /// The log has lost its end, and the controller may still take it for complete.
     Incomplete,
@@ -145,10 +145,10 @@ impl<'a> ReplicaStanding<'a> {
         self.leader() == Leader::Other || (self.leader() == Leader::This && self.has_successor)
     }
 
-    /// Whether to report the replica as `LOST`. A last replica stays online while its log is open.
+    /// Whether to report the replica as `LOST`. A last replica stays online while its log is open. So does every damaged one:
+    /// the others may have died unnoticed, and it could not lead again after it had left the ISR.
     pub fn must_be_offline(&self, fault: Option<ReplicaFault>, is_dir_writable: bool) -> bool {
-        let is_impaired = !is_dir_writable || fault == Some(ReplicaFault::Damaged);
-        fault.is_some_and(ReplicaFault::prevents_serving) || (is_impaired && self.can_give_way())
+        fault.is_some_and(ReplicaFault::prevents_serving) || (!is_dir_writable && self.can_give_way())
     }
 
     /// True where an offline replica has to be reported again, because a fetch in flight took it back into the ISR.
@@ -235,9 +235,9 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_replica_serves_where_no_other_can() {
+    fn a_damaged_replica_stays_online() {
         let (waiting, last) = (partition(-1, &[], &[1, 2], &[]), partition(-1, &[], &[1, 2], &[1, 2]));
-        assert!(first(&partition(1, &[1, 2], &[], &[])).must_be_offline(Some(Damaged), true));
+        assert!(!first(&partition(1, &[1, 2], &[], &[])).must_be_offline(Some(Damaged), true));
         assert!(!first(&waiting).must_be_offline(Some(Damaged), true));
         assert!(!first(&last).must_be_offline(Some(Damaged), true));
         assert!(first(&partition(1, &[1], &[], &[])).is_last_leader());

@@ -1,4 +1,4 @@
-//! Readies the leaders that are damaged, or on a full or stalled disk, to give way.
+//! Readies the leaders on a full or stalled disk to give way.
 //!
 //! Invariant: such a leader offers to go offline only while all in-sync followers have every record that it has acknowledged.
 //! A follower that is stuck leaves the ISR after `replica.lag.time.max.ms`. If none is left the leader stays, as in Kafka.

@@ -150,8 +150,6 @@ pub(super) fn clear_fault(shard: &Shard, partition: &Partition) {
     } else if shard.shared.replica_faults.remove(&id) {
         shard.shared.log_warnings.clear(WarningKind::Repair, &id);
         tracing::info!(topic = %name.topic, partition = %name, "the replica is healthy again");
-        // Until then the controller prefers other leaders.
-        shard.post(CONTROLLER, |first| first.membership.heartbeat_wanted.notify());
         announce(shard, id);
     }
 }
@@ -161,6 +159,8 @@ pub(super) fn announce(shard: &Shard, id: TopicIdPartition) {
     shard.post(CONTROLLER, move |first| {
         first.membership.check_directories([id]);
         first.membership.faults_changed.notify();
+        // The controller prefers other leaders while a log is damaged.
+        first.membership.heartbeat_wanted.notify();
         stray_logs::list_again(first);
     });
 }
