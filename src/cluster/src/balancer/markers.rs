@@ -14,6 +14,8 @@ pub const VALUE: &str = "true";
 /// The balancer throttles only the new replica, so that other followers recover at full speed.
 pub const THROTTLED_REPLICAS: &str = "follower.replication.throttled.replicas";
 pub const THROTTLED_RATE: &str = "follower.replication.throttled.rate";
+/// Only operators set it.
+pub const LEADER_THROTTLED_RATE: &str = "leader.replication.throttled.rate";
 
 /// Why a partition changes, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

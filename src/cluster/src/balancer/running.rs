@@ -52,10 +52,11 @@ impl Progress {
         }
         // Without reports, progress is unknown.
         view.brokers.get(&own.to)?.disks.first()?;
-        let (rate, idle) = (view.copy_rate_of(own.to, config), now.since(self.copied.1));
+        let leader_rate = partition.leader.and_then(|id| view.brokers.get(&id)?.leader_rate).unwrap_or(i64::MAX);
+        let (rate, idle) = (view.copy_rate_of(own.to, config).min(leader_rate), now.since(self.copied.1));
         let traffic: i64 =
             view.markers.moves().filter(|it| it.to == own.to).map(|it| view.traffic_of(&it.partition)).sum();
-        let in_force = view.brokers[&own.to].throttled_rate.or(view.throttled_rate).unwrap_or(rate);
+        let in_force = view.brokers[&own.to].throttled_rate.or(view.throttled_rate).unwrap_or(rate).min(leader_rate);
         let is_low = idle.max(limit).as_secs_f64() * (rate as f64) < RESPONSE_BYTES_MAX;
         Some(match () {
             () if idle >= limit && !is_low => Obstacle::Stalled(at, own.to, limit),

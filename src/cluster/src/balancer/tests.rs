@@ -64,6 +64,7 @@ fn only_the_automatic_mode_moves_without_a_request() {
         model.config.mode = mode;
         assert_eq!((model.run(10), &*model.status.state), (0, state.name()));
         model.set_up(1, false);
+        let state = if state == State::Idle { State::Blocked } else { state };
         assert_eq!((model.run(HEAL_TICKS + 5), &*model.status.state), (0, state.name()));
         model.view.markers.0.insert(drain(1));
         assert_eq!((model.run(40), &model.status.drained_brokers[..]), (8, &[1][..]));

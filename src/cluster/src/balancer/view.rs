@@ -1,6 +1,6 @@
 //! A cluster at one moment, as the controller or a command has seen it.
 
-use super::markers::{Marker, Markers, Move, THROTTLED_RATE};
+use super::markers::{LEADER_THROTTLED_RATE, Marker, Markers, Move, THROTTLED_RATE};
 use super::planner::{Assignment, BYTES_MAX, Sizes};
 use corelog_base::{BrokerId, TopicPartition, Uuid};
 use corelog_config::BalancerConfig;
@@ -37,6 +37,8 @@ pub struct Broker {
     pub lacks_handover: bool,
     /// Its own [`THROTTLED_RATE`], which comes before the default.
     pub throttled_rate: Option<i64>,
+    /// The [`LEADER_THROTTLED_RATE`] that is in force on it.
+    pub leader_rate: Option<i64>,
 }
 
 /// Why a running broker gets no replicas and leaderships.
@@ -148,6 +150,7 @@ impl Broker {
             ineligibility: None,
             lacks_handover: !broker.hands_over(),
             throttled_rate: None,
+            leader_rate: None,
         }
     }
 
@@ -221,13 +224,17 @@ impl View {
         let partitions = image.topics().flat_map(|topic| {
             topic.partitions.iter().map(|(index, it)| (TopicPartition::new(topic.name.clone(), *index), partition(it)))
         });
-        let rate = |name: &str| image.config_value(ResourceType::Broker, name, THROTTLED_RATE)?.trim().parse().ok();
-        let broker = |it: &BrokerRegistration| Broker { throttled_rate: rate(&it.id.to_string()), ..Broker::of(it) };
+        let rate = |name: &str, key| image.config_value(ResourceType::Broker, name, key)?.trim().parse().ok();
+        let broker = |it: &BrokerRegistration| Broker {
+            throttled_rate: rate(&it.id.to_string(), THROTTLED_RATE),
+            leader_rate: rate(&it.id.to_string(), LEADER_THROTTLED_RATE).or_else(|| rate("", LEADER_THROTTLED_RATE)),
+            ..Broker::of(it)
+        };
         Self {
             brokers: image.brokers().map(|it| (it.id.0, broker(it))).collect(),
             partitions: partitions.collect(),
             markers: Markers::of_image(image),
-            throttled_rate: rate(""),
+            throttled_rate: rate("", THROTTLED_RATE),
             ..Self::default()
         }
     }

@@ -49,7 +49,7 @@ fn a_follower_joins_only_if_eligible_and_at_the_high_watermark_and_the_epoch_sta
 fn a_new_replica_joins_only_at_a_recent_log_end() {
     let moving = PartitionRegistration { adding_replicas: vec![BrokerId(3)], ..registration(&[1], 0) };
     let mut isr = Isr::new(&moving, Offset(0), second(0));
-    let fetches = [(10, 50, 1), (20, 60, 1), (60, 90, 9), (90, 95, 10)];
+    let fetches = [(10, 50, 1), (20, 60, 1), (60, 90, 32), (90, 95, 33)];
     let joins =
         fetches.map(|(offset, end, at)| isr.record_fetch(fetch(3, offset), Offset(end), Offset(10), second(at)));
     assert_eq!(joins, [false, false, false, true]);

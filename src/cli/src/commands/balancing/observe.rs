@@ -5,7 +5,7 @@ use crate::client::configs::ResourceType;
 use crate::client::{ClientError, Cluster};
 use crate::commands::partitions::reassign_partitions::brokers::registered;
 use corelog_base::TopicPartition;
-use corelog_cluster::balancer::markers::THROTTLED_RATE;
+use corelog_cluster::balancer::markers::{LEADER_THROTTLED_RATE, THROTTLED_RATE};
 use corelog_cluster::balancer::{BalancerStatus, Broker, Disk, Marker, Markers, Move, Partition, View, status_request};
 use corelog_config::{BalancerConfig, BalancerMode, Config};
 use corelog_protocol::messages::DescribeLogDirsRequest;
@@ -63,11 +63,12 @@ pub fn config(cluster: &mut Cluster, view: &View) -> Result<BalancerConfig, Clie
     Ok(BalancerConfig { mode: BalancerMode::Off, ..BalancerConfig::of(&config.settings) })
 }
 
-/// Adds the rates that single brokers have. They matter only for the estimate, so a broker may fail to answer.
+/// Adds the rates that single brokers have. They matter only for estimates and stalls, so a broker may fail to answer.
 pub fn add_rates(cluster: &mut Cluster, view: &mut View) {
     for (id, broker) in view.brokers.iter_mut().filter(|(_, broker)| !broker.disks.is_empty()) {
         let rate = number(cluster, *id, THROTTLED_RATE);
         broker.throttled_rate = rate.filter(|rate| *rate < i64::MAX && Some(*rate) != view.throttled_rate);
+        broker.leader_rate = number(cluster, *id, LEADER_THROTTLED_RATE);
     }
 }
 

@@ -38,6 +38,16 @@ fn a_stalled_drain_without_another_target_goes_on_waiting() {
 }
 
 #[test]
+fn a_move_that_waits_for_a_low_throttle_of_its_leader_is_not_begun_again() {
+    let mut model = Model::new("---", 1).with_partitions(1, 1, 1);
+    model.stuck = vec![2, 3];
+    model.view.brokers.get_mut(&1).unwrap().leader_rate = Some(1000);
+    model.view.markers.0.insert(drain(1));
+    assert_eq!(model.run(100), 1);
+    assert!(model.status.obstacles.iter().any(|it| it.contains("may copy 1000 bytes/s")), "{:?}", model.status);
+}
+
+#[test]
 fn a_replica_on_a_failed_disk_is_rebuilt_after_the_delay_where_there_is_room() {
     let (mut model, at) = (Model::new("----", 1).with_partitions(2, 2, 2), TopicPartition::new("t", 0));
     model.config.excluded_topics = vec!["t".into()];

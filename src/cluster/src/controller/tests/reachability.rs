@@ -130,10 +130,10 @@ fn brokers_that_share_an_address_are_ineligible_unless_all_have_it() {
 
 #[test]
 fn a_broker_with_a_loopback_address_is_ineligible_unless_all_have_one() {
-    let loopback = Ineligibility::LoopbackAddress("localhost:2".into(), 1);
+    let loopback = Ineligibility::LoopbackAddress("localhost:2".into(), 3);
     for (first, ineligible) in [("host", vec![(2, loopback)]), ("127.0.0.1", vec![])] {
-        let mut cluster = Cluster::new(2, METADATA_VERSION_DEFAULT);
-        for (id, host) in [(1, first), (2, "localhost")] {
+        let mut cluster = Cluster::new(3, METADATA_VERSION_DEFAULT);
+        for (id, host) in [(1, first), (2, "localhost"), (3, first)] {
             let listener = Listener { name: "CLIENT".into(), host: host.into(), port: id as u16, ..Default::default() };
             cluster.register(&BrokerRegistrationRequest { listeners: vec![listener], ..registration(id, 1) }).unwrap();
         }
