@@ -5,6 +5,7 @@ pub(crate) mod found;
 mod lone_epoch;
 pub mod loss;
 mod lost_aborts;
+mod lost_commits;
 pub mod mend;
 pub mod progress;
 pub(crate) mod rebuild;

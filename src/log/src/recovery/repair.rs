@@ -6,6 +6,7 @@
 
 use super::loss::create_placeholder;
 use super::lost_aborts::LostAborts;
+use super::lost_commits::{self, LostBatches};
 use super::rebuild::replay_producers;
 use super::segments::closed_segment;
 use super::txn_rebuild;
@@ -26,10 +27,11 @@ use crate::removal::stray::Remover;
 use crate::removal::{Cause, Disposal, Reason};
 use crate::segment::{Segment, TxnIndexState};
 use corelog_base::{Now, Offset, TopicPartition};
-use corelog_record::BatchView;
 use corelog_record::legacy::is_legacy;
+use corelog_record::{BatchHeader, BatchView, HEADER_LEN};
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs;
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -273,6 +275,29 @@ impl SegmentRepair {
     /// Whether the new segment has so far left a transaction open that began before `offset`.
     pub fn leaves_transaction_open(&self, offset: Offset, earlier: &EarlierSegments) -> io::Result<bool> {
         Ok(self.producers(earlier)?.iter().any(|(_, it)| it.txn_first_offset.is_some_and(|first| first < offset)))
+    }
+
+    /// Writes commit markers into `lost`, the end of `hole` that no replica has. True if there were any. `still_open` are the
+    /// first offsets of the log's open transactions.
+    pub fn write_lost_commits(
+        &mut self,
+        hole: &Hole,
+        lost: Range<Offset>,
+        still_open: &BTreeSet<Offset>,
+        earlier: &EarlierSegments,
+    ) -> io::Result<bool> {
+        // What has taken a file may also have taken the index entry of an abort.
+        let Some(file) = self.file()?.filter(|_| hole.damaged_bytes() > 0) else { return Ok(false) };
+        if !self.has_all_files()? {
+            return Ok(false);
+        }
+        let mut header = [0; HEADER_LEN];
+        file.read_at(&mut header, hole.bytes.start)?;
+        let first_producer = BatchHeader::of(&header).map(BatchHeader::producer_id);
+        let (lost, before) =
+            (LostBatches { offsets: lost, bytes: hole.damaged_bytes(), first_producer }, self.producers(earlier)?);
+        let markers = lost_commits::markers((&self.dir, self.segment.base), &lost, &before, still_open, &self.epochs)?;
+        self.append(&markers).map(|()| !markers.is_empty())
     }
 
     /// Leaves the rest of the last hole, from `end` on, to a segment of its own.

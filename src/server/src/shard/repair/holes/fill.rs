@@ -13,6 +13,7 @@ use corelog_log::recovery::deleted_keys::DeletedKeys;
 use corelog_log::recovery::repair::{Filling, Hole, SegmentRepair};
 use corelog_record::{BatchBuilder, BatchHeader};
 use corelog_ring::runtime;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -87,7 +88,10 @@ impl Repairer {
             bytes += len;
             lost += if is_gap_lost { offsets.start.since(wanted.start) } else { 0 };
             if len == 0 {
-                self.mark_log_end(segment, wanted.clone()).await?;
+                let has_markers = is_gap_lost && self.write_lost_commits(segment, hole, wanted.clone()).await?;
+                if !has_markers || wanted.end > wanted.start.plus(1) {
+                    self.mark_log_end(segment, wanted.clone()).await?;
+                }
             }
             wanted.start = offsets.end;
             // Otherwise this part could have values whose tombstones come only with the next.
@@ -105,6 +109,16 @@ impl Repairer {
             self.check_transactions(segment, hole).await?;
         }
         Ok((bytes, lost))
+    }
+
+    /// True if there were any.
+    async fn write_lost_commits(&self, segment: &Segment, hole: &Hole, lost: Range<Offset>) -> Result<bool, Obstacle> {
+        let state = self.partition()?.with_log(|log| {
+            let still_open = BTreeSet::from_iter(log.producers().iter().filter_map(|(_, it)| it.txn_first_offset));
+            (!log.gaps().has_doubtful_aborts).then(|| (still_open, log.segments_before(&locked(segment))))
+        });
+        let (Some((still_open, earlier)), hole) = (state, hole.clone()) else { return Ok(false) };
+        self.on(segment, move |segment| segment.write_lost_commits(&hole, lost, &still_open, &earlier)).await
     }
 
     /// A transaction without its marker would stop the read_committed consumers of each replica that copies this log.
