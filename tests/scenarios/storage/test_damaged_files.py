@@ -383,3 +383,35 @@ def test_the_paused_move_of_a_deleted_topic_leaves_no_records(make_broker, tmp_p
     broker.restart()
     node.ask(20, 5, TopicNames=["t"], TimeoutMs=30000)
     wait_for(lambda: not list(tmp_path.glob("[ab]/t-0*")), lambda: f"nothing is left: {list(tmp_path.glob('[ab]/t-0*'))}", 60)
+
+
+def test_a_segment_that_is_put_back_without_its_indexes_serves_no_aborted_record(make_broker, tmp_path):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    node.ask(10, 3, Key="any", KeyType=1)
+    node.wait_for_isr(TRANSACTIONS)
+    node.create_topic("t", [[1]], segment_bytes=1 << 20)
+    assert not any(node.produce("t", [value]) for value in VALUES[:2])
+    producer = TransactionalProducer(node, "t")
+    producer.send(0, "aborted")
+    producer.end(commit=False)
+    wait_for(lambda: is_stable(node, "t", 0), "the marker is written")
+    assert not any(node.produce("t", [value]) for value in VALUES[2:])
+    broker.restart()
+    segment = broker.data / f"t-0/{1:020}.log"
+    for file in segment.parent.glob(f"{segment.stem}.*"):
+        shutil.move(file, tmp_path)
+    assert offsets(broker, "t") == [0, 4, 5]
+    broker.stop()
+    shutil.move(tmp_path / segment.name, segment)
+    assert offsets(broker.start(), "t") == [0, 1, 4, 5]
+
+
+def test_compaction_merges_no_segments_across_one_that_may_be_put_back(make_broker):
+    node = Standalone(broker := make_broker(log_cleaner_backoff_ms=50, **ADMIN).start())
+    segments = with_segments(node, "t")
+    segments[1].unlink()
+    configure(node, "t", "segment.bytes", str(1 << 30))
+    configure(node, "t", "cleanup.policy", "compact")
+    wait_for(lambda: warnings(broker) == [("t-0", "records_lost")], "the warning", 30)
+    wait_for(lambda: offsets(broker, "t") == [3], "the damaged log is compacted", 30)
+    assert sorted(broker.data.glob("t-0/*.log")) == segments

@@ -15,6 +15,7 @@ use super::transactions::{Marker, Transactions};
 use crate::LogConfig;
 use crate::format::files::FileKind;
 use crate::format::txn_index::{self, AbortedTxn};
+use crate::gaps::GapHistory;
 use crate::removal::replace::{ClosedSegment, Replacement};
 use corelog_base::{Offset, TimestampMs};
 use corelog_record::BatchView;
@@ -229,7 +230,13 @@ impl Round {
         }
         let upto = self.map.latest().plus(1);
         let segments: Vec<_> = self.plan.closed.iter().take_while(|s| s.base < upto).cloned().collect();
-        let left = group(&segments, &self.plan.config, self.plan.range.end).into();
+        // An operator may still put a lost segment back, and it must then overlap no other.
+        let gaps = GapHistory::read(&self.plan.dir).map_err(CleanError::Read)?;
+        let may_return = |it: &ClosedSegment| {
+            it.size == 0 && it.base < gaps.unaccepted_loss_before && gaps.is_lost(&(it.base..it.base.plus(1)))
+        };
+        let runs = segments.chunk_by(|a, b| !may_return(a) && !may_return(b));
+        let left = runs.flat_map(|run| group(run, &self.plan.config, self.plan.range.end)).collect();
         self.transactions = Transactions::default();
         self.phase = Phase::Cleaning { left, group: None };
         Ok(())

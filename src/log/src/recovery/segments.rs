@@ -184,8 +184,10 @@ impl Loader<'_> {
         now: TimestampMs,
     ) -> io::Result<Option<Segment>> {
         let latest_epoch = epochs.latest().filter(|_| self.log.has_other_replicas());
+        // A file that was put back has the indexes of the empty segment that stood for it.
+        let is_put_back = found.size > 0 && found.time_index == Some(0) && self.log.gaps.is_lost(&(base..base.plus(1)));
         match self.next_base() {
-            next if self.recovery.must_check(next) || !index_files_sound(found) => Ok(None),
+            next if self.recovery.must_check(next) || !index_files_sound(found) || is_put_back => Ok(None),
             Some(next) => Ok(Some(closed_segment(base, found, next))),
             // Only headers are read, so the checkpoint has to confirm the end: a wrong bit could move it.
             None => Ok(load_active(&self.log.dir, base, found, latest_epoch, now)?
