@@ -32,6 +32,8 @@ pub struct Compaction {
     pub may_differ: bool,
     /// Start and end of the next offsets that were lost, not compacted. Equal if there are none.
     pub lost: (Offset, Offset),
+    /// No operator has accepted that loss.
+    pub is_loss_unaccepted: bool,
 }
 
 impl Compaction {
@@ -166,6 +168,9 @@ impl GapHistory {
         if fetch.has_gap {
             let lost = fetch.leader.lost.0.max(fetch.log_end)..fetch.leader.lost.1;
             if !lost.is_empty() && !self.is_lost(&lost) {
+                // A move would otherwise remove the warning together with the old replica.
+                let unaccepted_before = if fetch.leader.is_loss_unaccepted { lost.end } else { Offset::ZERO };
+                self.unaccepted_loss_before = self.unaccepted_loss_before.max(unaccepted_before);
                 self.note_lost(lost);
             }
             self.copied_before = self.copied_before.max(ahead(fetch.leader.started_before));
@@ -329,7 +334,8 @@ impl Log {
         let end = later.nth(1).map_or(self.written_offset(), |segment| segment.base);
         let lost = self.gaps().lost.iter().filter(|it| offset < it.end && it.start < end).map(|it| (it.start, it.end));
         let lost = lost.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))).unwrap_or_default();
-        Compaction { lost, ..self.gaps().compaction(Some(cleaned)) }
+        let is_loss_unaccepted = lost.0 < lost.1 && lost.0 < self.gaps().unaccepted_loss_before;
+        Compaction { lost, is_loss_unaccepted, ..self.gaps().compaction(Some(cleaned)) }
     }
 
     /// The flushed, closed segments that [`GapHistory::segments`] lacks because they came compacted from another replica.

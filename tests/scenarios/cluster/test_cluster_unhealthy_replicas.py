@@ -10,8 +10,9 @@ import signal
 import pytest
 from kafka.record.memory_records import MemoryRecords
 
+from harness.clients import kcat
 from harness.cluster import CORELOG, JAVA, wait_for
-from harness.coordinators import OFFSETS, ask_leader
+from harness.coordinators import OFFSETS, TRANSACTIONS, TransactionalProducer, ask_leader, is_stable
 from harness.logs import replica
 from harness.loopfs import FaultyFs, LoopFs
 from harness.observe import get, metric
@@ -855,3 +856,34 @@ def test_an_accepted_loss_does_not_make_a_neighbouring_segment_that_vanishes_loo
     remove(segments[lost])
     cluster.start()
     wait_for(lambda: cluster[1].batches("t") == intact, lambda: f"the repair: {health(cluster[1])}", 30)
+
+
+@pytest.mark.parametrize("is_last", [False, True], ids=["inside", "at-the-end"])
+def test_a_copy_of_a_log_with_a_damaged_commit_marker_serves_its_transaction(make_cluster, is_last):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], transaction_state_log_num_partitions=1).start()
+    cluster.ask(10, 3, Key="any", KeyType=1)
+    cluster.wait_for_isr(TRANSACTIONS)
+    cluster.create_topic("t", [[1]])
+    producer = TransactionalProducer(cluster, "t")
+    producer.send(0, "committed")
+    producer.end(commit=True)
+    wait_for(lambda: is_stable(cluster, "t", 0), "the marker is written")
+    (segment,) = cluster[1].partition_dir("t").glob("*.log")
+    marker_end = segment.stat().st_size
+    if not is_last:
+        write(cluster, "t", b"plain")
+    overwrite(segment, marker_end - 45, b"damage")
+    cluster.reassign("t", [2])
+    producer.send(0, "aborted")
+    producer.end(commit=False)
+    wait_for(lambda: is_stable(cluster, "t", 0), "the marker is written")
+    assert run(kcat(cluster, "-C", "-t", "t", "-e", "-f", "%o ")).out.split() == (["0"] if is_last else ["0", "2"])
+
+
+def test_an_unaccepted_loss_moves_with_its_partition(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG]).start()
+    segments = with_segments(cluster, "t", replicas=[1])
+    cluster[1].restart()
+    segments[1].unlink()
+    cluster.reassign("t", [2])
+    assert warnings(cluster[2]) == [("t-0", "records_lost")]

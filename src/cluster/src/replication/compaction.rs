@@ -15,6 +15,7 @@ pub fn reported_compaction(data: &PartitionData) -> Option<Compaction> {
         copied_before: Offset(data.gaps_copied_before),
         may_differ: data.may_differ,
         lost: (Offset(data.lost_start), Offset(data.lost_end)),
+        is_loss_unaccepted: data.is_loss_unaccepted,
     })
 }
 

@@ -31,7 +31,7 @@ pub(in crate::shard) fn report_loss(
     .detach();
 }
 
-/// For a log that was just opened.
+/// For a log that was just opened, or has copied a gap.
 pub(in crate::shard) fn report_earlier_loss(shard: &Shard, partition: &Partition) {
     const CAUSE: &str = "records were found missing earlier; `corelog replica --accept` ends this warning";
     if partition.with_log(|log| log.gaps().unaccepted_loss_before > log.start_offset()) {

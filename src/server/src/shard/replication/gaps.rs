@@ -6,7 +6,7 @@ use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
 use crate::shard::maintenance::cleaner::suspect_first_gap;
 use crate::shard::maintenance::tombstones::report_difference;
-use crate::shard::replicas::{Job, Lease};
+use crate::shard::replicas::{Job, Lease, report_earlier_loss};
 use corelog_base::{LeaderEpoch, Offset, ProducerId};
 use corelog_cluster::replication::ReplicaFault;
 use corelog_log::gaps::{Compaction, Fetch, GapHistory};
@@ -88,7 +88,10 @@ async fn update(
     match &result {
         _ if lease.is_cancelled() => return None,
         Err(error) if !errno::is_lack_of_resources(error) => disk_failed(shard, partition, error),
-        _ => report_difference(shard, partition),
+        _ => {
+            report_difference(shard, partition);
+            report_earlier_loss(shard, partition);
+        }
     }
     result.ok()
 }

@@ -236,7 +236,7 @@ fn partition_data(ctx: &RequestContext, key: &Key, fetched: &Fetched) -> Partiti
         data.compaction_started_before = compaction.started_before.0;
         data.compaction_finished_before = compaction.finished_before.0;
         (data.lost_start, data.lost_end) = (compaction.lost.0.0, compaction.lost.1.0);
-        data.may_differ = compaction.may_differ;
+        (data.may_differ, data.is_loss_unaccepted) = (compaction.may_differ, compaction.is_loss_unaccepted);
         data.gaps_copied_before = compaction.copied_before.0;
         data.tombstones_removed_before = compaction.tombstones_removed_before.0;
     }
