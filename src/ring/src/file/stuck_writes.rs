@@ -80,6 +80,7 @@ impl StuckWrites {
     #[cold]
     fn scan(&self, now: Instant) {
         WAS_ANY_DEVICE_USED.store(true, Relaxed);
+        crate::runtime::disk_use::note_disk_use();
         let threads = THREADS.read().unwrap_or_else(PoisonError::into_inner);
         let mut writes = threads.iter().filter(|write| write.device.load(Acquire) == self.device());
         self.found.store(writes.any(|write| Instant(write.began.load(Relaxed)).plus(STUCK_AFTER) <= now), Relaxed);

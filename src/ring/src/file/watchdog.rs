@@ -50,7 +50,7 @@ pub fn is_any_core_writing() -> bool {
 
 /// Ends its thread when it is dropped.
 pub struct Watchdog {
-    _stop: mpsc::Sender<()>,
+    pauses: mpsc::Sender<mpsc::Receiver<()>>,
 }
 
 impl Watchdog {
@@ -64,11 +64,16 @@ impl Watchdog {
         limit: u32,
         mut on_look: impl FnMut(Option<PathBuf>) + Send + 'static,
     ) -> io::Result<Self> {
-        let (stop, stopped) = mpsc::channel();
+        let (pauses, orders) = mpsc::channel::<mpsc::Receiver<()>>();
         let watch = move || {
             crate::process::cores::run_anywhere_or_on(&[], 0);
             let mut seen = Vec::new();
-            while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+            loop {
+                match orders.recv_timeout(interval) {
+                    Ok(pause) => _ = pause.recv(),
+                    Err(RecvTimeoutError::Timeout) => {}
+                    Err(RecvTimeoutError::Disconnected) => return,
+                }
                 let blocked = longest_write(&mut seen).filter(|(_, looks)| *looks >= limit);
                 on_look(blocked.map(|(fd, _)| std::fs::read_link(format!("/proc/self/fd/{fd}")).unwrap_or_default()));
             }
@@ -76,7 +81,12 @@ impl Watchdog {
         if !sim::is_active() {
             std::thread::Builder::new().name("watchdog".into()).spawn(watch)?;
         }
-        Ok(Self { _stop: stop })
+        Ok(Self { pauses })
+    }
+
+    /// Takes no look until the sender of `end` is dropped.
+    pub fn pause_until(&self, end: mpsc::Receiver<()>) {
+        _ = self.pauses.send(end);
     }
 }
 

@@ -5,6 +5,7 @@
 //! - One disk occupies few of the ring's workers with syncs and reads. The rest go to its own threads.
 //!   An [isolated](crate::append::isolate_disks) disk occupies none.
 
+use super::disk_use::note_disk_use;
 use super::pool::{Blocking, Group, Groups, Pool, run_on};
 use super::write_batches;
 use crate::sim;
@@ -77,6 +78,7 @@ impl Disk {
     }
 
     fn group(self) -> &'static Group {
+        note_disk_use();
         self.groups.map_or_else(Group::current, |groups| groups.divided_by(DISKS.load(Relaxed)))
     }
 
@@ -142,6 +144,7 @@ impl Disk {
 
     /// The disk is busy until the result is dropped.
     pub(crate) fn count_call(self) -> RingPermit {
+        note_disk_use();
         let calls = &self.groups.map_or_else(Group::current, Groups::current).file_calls;
         calls.fetch_add(1, Relaxed);
         RingPermit(calls)

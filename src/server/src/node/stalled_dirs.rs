@@ -8,11 +8,12 @@ use crate::shard::{Shard, SharedServices, dir_failed};
 use corelog_cluster::peer::before;
 use corelog_log::directories::dir::LogDir;
 use corelog_ring::runtime::{self, Blocking, Disk};
-use corelog_ring::watchdog::Watchdog;
-use corelog_ring::{clock, file, fs};
+use corelog_ring::watchdog::{Watchdog, is_any_core_writing};
+use corelog_ring::{clock, file, fs, mailbox};
 use futures_lite::future::poll_once;
 use std::io;
 use std::rc::Rc;
+use std::sync::mpsc::{self, TryRecvError};
 use std::time::Duration;
 
 /// For each directory, its running probe and the checks that it has outlasted.
@@ -112,13 +113,14 @@ pub fn watch_blocked_writes(
     started.inspect_err(|error| tracing::warn!(%error, "cannot start the thread that watches for blocked cores")).ok()
 }
 
-/// A standalone node or a controller only reports a stalled directory, so it checks less often.
+/// A standalone node or a controller only reports a stalled directory, so it checks less often, and not while its disks are idle.
 pub async fn report_stalled_dirs(shard: Rc<Shard>) {
     const CHECKS_PER_TIMEOUT: u32 = 2;
     let timeout = stall_timeout(&shard.shared);
     let mut dirs = Vec::from_iter(shard.shared.log_dirs.dirs().iter().map(|dir| (dir, Stall::default())));
     let mut probes = DiskProbes::default();
-    let _watchdog = (!shard.is_controller()).then(|| watch_blocked_writes(&shard.shared, timeout, 1, drop));
+    let watchdog = (!shard.is_controller()).then(|| watch_blocked_writes(&shard.shared, timeout, 1, drop)).flatten();
+    let mut next_use = NextDiskUse::register();
     loop {
         runtime::sleep(timeout / CHECKS_PER_TIMEOUT).await;
         if shard.is_stopping() {
@@ -128,6 +130,41 @@ pub async fn report_stalled_dirs(shard: Rc<Shard>) {
         for (dir, stall) in &mut dirs {
             set_stalled(dir, stall.count(dir.health().check_progress()) >= CHECKS_PER_TIMEOUT);
         }
+        if !next_use.has_happened() {
+            let is_quiet = |(dir, stall): &(&LogDir, Stall)| {
+                stall.0 == 0 && !dir.health().is_hung() && !dir.health().has_waiting_writes()
+            };
+            if is_any_core_writing() || probes.0.iter().any(Option::is_some) || !dirs.iter().all(is_quiet) {
+                continue;
+            }
+            next_use.wait(watchdog.as_ref()).await;
+        }
+        next_use = NextDiskUse::register();
+    }
+}
+
+/// It is registered a whole check before the wait, so that the check finds a use that the registration has missed.
+struct NextDiskUse {
+    on_core: mailbox::Receiver<()>,
+    on_thread: mpsc::Receiver<()>,
+}
+
+impl NextDiskUse {
+    fn register() -> Self {
+        let ((to_core, on_core), (to_thread, on_thread)) = (mailbox::channel(), mpsc::channel());
+        runtime::drop_at_next_disk_use((to_core, to_thread));
+        Self { on_core, on_thread }
+    }
+
+    fn has_happened(&self) -> bool {
+        self.on_thread.try_recv() != Err(TryRecvError::Empty)
+    }
+
+    async fn wait(mut self, watchdog: Option<&Watchdog>) {
+        if let Some(watchdog) = watchdog {
+            watchdog.pause_until(self.on_thread);
+        }
+        self.on_core.recv().await;
     }
 }
 
