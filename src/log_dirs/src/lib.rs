@@ -16,6 +16,7 @@ pub mod pasted;
 mod permissions;
 pub mod recover_quorum;
 pub mod remote_owner;
+pub mod restored_backup;
 mod role;
 pub mod scram;
 pub mod takeover;

@@ -8,6 +8,7 @@ pub mod features;
 pub mod image;
 pub mod loader;
 pub mod record;
+pub mod recovery;
 pub mod store;
 
 pub use delta::{MetadataDelta, TopicDelta};

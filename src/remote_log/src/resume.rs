@@ -4,9 +4,6 @@ use crate::{PartitionSegments, Segment};
 use corelog_base::{LeaderEpoch, Offset};
 use corelog_remote_storage::SegmentMetadata;
 
-/// A restored partition goes on so many leader epochs later. Its original may have used the next ones for other records.
-pub const RESTORE_EPOCH_STEP: i32 = 100_000;
-
 /// Where a log or a segment ends. Only committed records are uploaded, so of two ends the higher one has the true history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {

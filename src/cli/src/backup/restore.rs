@@ -6,9 +6,11 @@ use crate::arguments::NodeArguments;
 use crate::remote_ownership::{OwnershipArguments, Restored, mark_as_copy, open_store, source_of_copy};
 use clap::Args;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
-use corelog_config::Config;
 use corelog_config::meta_properties::META_PROPERTIES;
+use corelog_config::{Config, Role};
+use corelog_log_dirs::restored_backup::RestoredBackup;
 use corelog_log_dirs::{all_dirs, read_meta, remote_owner};
+use corelog_metadata::recovery::HOLD_ADVICE;
 use corelog_remote_storage::block_on;
 use corelog_ring::copy::{self, DirLock};
 use corelog_ring::fs;
@@ -59,6 +61,11 @@ pub fn restore(
         if meta_properties && is_tiered {
             mark_as_copy(config, true, source_of_copy(config))?;
         }
+        if meta_properties && config.role != Role::Broker {
+            let (restored, dir) =
+                (RestoredBackup { is_read_only: arguments.ownership.read_only }, &config.metadata_log_dir);
+            restored.write(dir).map_err(cannot("write to", dir))?;
+        }
         for (index, files) in manifest.dirs.iter().enumerate().rev() {
             let (from, to) = (log_dir_in(backup, index), &dirs[index]);
             let present = super::list_files(&from, |_| true)?;
@@ -74,12 +81,13 @@ pub fn restore(
     let restored =
         format!("Restored node {} as of {}. Start it without formatting.", manifest.node_id, manifest.time.utc());
     if !is_tiered {
-        return Ok(restored);
+        return Ok(format!("{restored}\n{HOLD_ADVICE}"));
     }
     let cluster_id = read_meta(&config.metadata_log_dir).map_err(|error| error.to_string())?.cluster_id;
     let source = source_of_copy(config).unwrap_or(cluster_id);
     let node = Restored { config, storage: open_store(config), source: Some(&source), may_be_behind: true };
-    Ok(format!("{restored} {}", block_on(node.settle(arguments.ownership, progress))?).trim_end().to_owned())
+    let outcome = format!("{restored} {}", block_on(node.settle(arguments.ownership, progress))?);
+    Ok(format!("{}\n{HOLD_ADVICE}", outcome.trim_end()))
 }
 
 fn check_node(config: &Config, manifest: &Manifest, cluster_node: bool) -> Result<(), String> {

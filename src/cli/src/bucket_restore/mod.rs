@@ -14,6 +14,7 @@ mod write;
 use crate::remote_ownership::{OwnershipArguments, Restored, mark_as_behind};
 use clap::Args;
 use corelog_config::{Config, Role};
+use corelog_metadata::recovery::HOLD_ADVICE;
 use corelog_remote_storage::{RemoteStorage, StorageConfig, URL_KEY};
 use corelog_ring::clock;
 use plan::Plan;
@@ -76,6 +77,7 @@ pub async fn restore(
             .await?;
     let segment_ids = std::mem::take(&mut content.segment_ids);
     let mut plan = Plan::new(&storage, content, config, brokers, arguments.include_unlisted).await?;
+    plan.is_read_only = ownership.read_only;
     if let Some(factor) = arguments.replication_factor {
         plan.topics.values_mut().for_each(|topic| topic.replication_factor = factor.into());
     }
@@ -90,7 +92,8 @@ pub async fn restore(
         if !ownership.read_only && bucket::has_changed(&storage, &segment_ids).await.unwrap_or(true) {
             mark_as_behind(config)?;
         }
-        format!("{} {owner}", report::next_steps(config, url, &cluster_id)).trim_end().to_owned()
+        let steps = format!("{} {owner}", report::next_steps(config, url, &cluster_id));
+        format!("{}\n{HOLD_ADVICE}", steps.trim_end())
     };
     Ok(format!("{}\n{outcome}", report::describe(&plan, clock::now().wall)))
 }

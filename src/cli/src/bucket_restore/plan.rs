@@ -14,8 +14,6 @@ use corelog_remote_storage::RemoteStorage;
 use corelog_remote_storage::catalog::{BrokerCatalog, Configs, TopicEntry};
 use std::collections::BTreeMap;
 
-/// Producers may have got their ids after the catalog was written.
-const PRODUCER_ID_STEP: i64 = 1_000_000_000;
 /// More than any cluster has, so the number is damaged.
 const PARTITIONS_MAX: i32 = 1_000_000;
 
@@ -48,7 +46,9 @@ pub(super) struct Plan {
     pub schemas: Vec<Record>,
     pub broker_configs: Configs,
     pub metadata_records: Vec<MetadataRecord>,
+    /// As far as the catalog and the segments tell.
     pub next_producer_id: i64,
+    pub is_read_only: bool,
     pub notes: Vec<String>,
 }
 
@@ -109,8 +109,7 @@ impl Plan {
         plan.add_groups(content.brokers);
         plan.add_internal_topics(config);
         let logs = plan.topics.values().flat_map(|topic| topic.logs.values());
-        let producer_id_max = logs.map(|log| log.producer_id_max).fold(plan.next_producer_id, i64::max);
-        plan.next_producer_id = producer_id_max.saturating_add(PRODUCER_ID_STEP);
+        plan.next_producer_id = logs.map(|log| log.producer_id_max).fold(plan.next_producer_id, i64::max);
         Ok(plan)
     }
 

@@ -41,7 +41,9 @@ pub(super) fn describe(plan: &Plan, now: TimestampMs) -> String {
             }
             let expired = log.segments.iter().take_while(|segment| segment.max_timestamp.0 < kept_from).count();
             if expired > 0 {
-                line += &format!("; {expired} segment(s) are past retention.ms, and are deleted after the start");
+                line += &format!(
+                    "; {expired} segment(s) are past retention.ms, and are deleted once the recovery is accepted"
+                );
             }
             if !log.open_transactions.is_empty() {
                 line += &format!("; {} transaction(s) aborted whose outcome is unknown", log.open_transactions.len());

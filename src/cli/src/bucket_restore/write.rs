@@ -17,14 +17,12 @@ use corelog_log::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_ME
 use corelog_log_dirs::features::Release;
 use corelog_log_dirs::{FormatRequest, Quorum, all_dirs, format, random_uuid, read_meta};
 use corelog_metadata::store::{self, BOOTSTRAP_CHECKPOINT, METADATA_PARTITION_DIR};
-use corelog_metadata::{MetadataRecord, ResourceType};
-use corelog_protocol::messages::{
-    ConfigRecord, OffsetCommitKey, OffsetCommitValue, PartitionRecord, ProducerIdsRecord, TopicRecord,
-};
+use corelog_metadata::{MetadataRecord, ResourceType, recovery};
+use corelog_protocol::messages::{ConfigRecord, OffsetCommitKey, OffsetCommitValue, PartitionRecord, TopicRecord};
 use corelog_protocol::{EncodeError, encode_to_bytes};
 use corelog_record::BatchBuilder;
 use corelog_record::control::EndTxnMarker;
-use corelog_remote_log::{RESTORE_EPOCH_STEP, SegmentState, encode_segment, encode_update, metadata_partition};
+use corelog_remote_log::{SegmentState, encode_segment, encode_update, metadata_partition};
 use corelog_ring::copy::{DirLock, copy_owner};
 use corelog_ring::{clock, fs};
 use std::collections::BTreeMap;
@@ -97,7 +95,7 @@ fn try_write(config: &Config, plan: &Plan) -> Outcome<String> {
     mark_as_copy(config, false, plan.source.as_ref().map(|(id, _)| id.clone()))?;
     let formatted = store::read_bootstrap_checkpoint(first)?;
     let mut bootstrap = formatted.unwrap_or_else(|| Release::DEFAULT.bootstrap_records(&[]));
-    bootstrap.extend(metadata_records(plan));
+    bootstrap.extend(metadata_records(plan, now));
     store::write_bootstrap_checkpoint(first, bootstrap, now)?;
     let written = [first.join(BOOTSTRAP_CHECKPOINT), store::bootstrap_snapshot_path(first)];
     written.iter().filter(|file| fs::exists(file)).try_for_each(|file| copy_owner(first, file))?;
@@ -126,16 +124,17 @@ fn format_standalone(config: &Config, now: TimestampMs) -> Outcome<()> {
 
 /// The epoch in which the restore writes, and the partition's first in the new cluster.
 fn restore_epoch(log: Option<&RemoteLog>) -> LeaderEpoch {
-    LeaderEpoch(log.map_or(0, |log| log.epoch_max.0.saturating_add(RESTORE_EPOCH_STEP)))
+    LeaderEpoch(log.map_or(0, |log| log.epoch_max.0.saturating_add(recovery::EPOCH_STEP)))
 }
 
-fn metadata_records(plan: &Plan) -> Vec<MetadataRecord> {
+fn metadata_records(plan: &Plan, now: TimestampMs) -> Vec<MetadataRecord> {
     let config = |kind: ResourceType, name: &str, (key, value): (&String, &String)| {
         let (resource_name, name, value) = (name.into(), key.as_str().into(), Some(value.as_str().into()));
         MetadataRecord::from(ConfigRecord { resource_type: kind.id(), resource_name, name, value })
     };
     let mut records = plan.metadata_records.clone();
-    records.push(ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id: plan.next_producer_id }.into());
+    records.extend([recovery::hold_record(), recovery::producer_ids_record(plan.next_producer_id, now)]);
+    records.extend(plan.is_read_only.then(|| recovery::read_only_record(true)));
     records.extend(plan.broker_configs.iter().map(|entry| config(ResourceType::Broker, "", entry)));
     for (name, topic, index, replicas) in plan.assignments() {
         if index == 0 {

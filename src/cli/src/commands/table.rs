@@ -20,6 +20,7 @@ pub const TOOLS: &[Tool] = &[
     local::restart::STATUS,
     local::backup::BACKUP,
     local::backup::RESTORE,
+    balancing::accept_recovery::TOOL,
     local::shell_files::TOOL,
     local::env_properties::TOOL,
     partitions::topics::TOOL,

@@ -1,4 +1,4 @@
-//! What only the running node knows: what fills its disks and how fast, and the releases of the other nodes.
+//! What only the running node knows: what fills its disks and how fast, what a recovery holds, and the releases of the other nodes.
 
 use super::Report;
 use corelog_config::Config;
@@ -22,6 +22,10 @@ pub fn add_advice(report: &mut Report, config: &Config) {
     for disk in advice["disks"].as_array().into_iter().flatten() {
         let text = |key: &str| disk[key].as_str().unwrap_or_default();
         report.compare("disk space", text("dir"), text("state"), "", false, text("advice"));
+    }
+    if let Some(hold) = advice.get("recovery_hold").filter(|hold| !hold.is_null()) {
+        let now = format!("retention spares {} bytes in {} log(s) of this node", hold["bytes"], hold["logs"]);
+        report.note("recovery", "hold", &now, "run corelog accept-recovery");
     }
     // A note, so that an upgrade changes no exit code. A session that the operator has chosen gets none.
     let is_in_cluster = config.role.is_member() || config.role.has_controller();

@@ -129,6 +129,10 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     if strays.count > 0 {
         report["stray_logs"] = strays_json(&strays);
     }
+    if let Some(hold) = monitor.recovery_hold().await {
+        let advice = "Check the recovered records and their retention, then run `corelog accept-recovery`.";
+        report["recovery_hold"] = serde_json::json!({ "logs": hold.logs, "bytes": hold.bytes, "advice": advice });
+    }
     if let Some(remote) = &remote {
         report["remote_storage"] = remote_json(remote);
     }

@@ -4,6 +4,7 @@ use super::transactions::write_txn_markers;
 use corelog_base::{ErrorCode, Uuid};
 use corelog_protocol::messages::extended::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+    DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
 use corelog_protocol::messages::*;
 use corelog_protocol::{Request, Str};

@@ -7,6 +7,7 @@ mod coordinators;
 mod disk_space;
 mod groups;
 mod member;
+mod recovery_hold;
 mod survey;
 
 pub use crate::partition::{PartitionFacts, ReplicationFacts};
@@ -26,6 +27,7 @@ pub use coordinators::{CoordinatorFacts, Phases};
 pub use disk_space::DiskWarning;
 pub use groups::GROUPS_MAX;
 pub use member::{Member, Standing};
+pub use recovery_hold::RecoveryHold;
 pub use survey::{ApiFacts, CleanerFacts, ClientFacts, CoreFacts, ShareTraffic};
 
 use crate::shard::{Shard, ShardIndex, local_controller_facts};

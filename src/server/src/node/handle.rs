@@ -1,7 +1,7 @@
 //! What other threads can ask of a running node.
 
 use super::{ShardProbe, initial_topics, notify};
-use crate::monitor::{DiskWarning, Monitor};
+use crate::monitor::{DiskWarning, Monitor, RecoveryHold};
 use crate::shard::maintenance::{BackupError, stage_backup};
 use crate::shard::repair::{OrderError, ReplicaOrder, perform_order};
 use crate::shard::{Ending, Job, Shard, SharedServices};
@@ -59,6 +59,11 @@ impl Handle {
         let answer =
             self.spawn(async |shard| (Monitor(&shard).disk_warnings().await, tolerates_short_timeouts(&shard.image())));
         answer.recv_timeout(timeout).ok()
+    }
+
+    /// `None` if no recovery waits to be accepted. Blocks for at most `timeout`.
+    pub fn recovery_hold(&self, timeout: Duration) -> Option<RecoveryHold> {
+        self.spawn(async |shard| Monitor(&shard).recovery_hold().await).recv_timeout(timeout).ok()?
     }
 
     /// Blocks until `work` has run on the first core. `None` if the node stops first.

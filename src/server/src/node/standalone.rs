@@ -7,6 +7,7 @@ use crate::shard::maintenance::sweep_delegation_tokens;
 use crate::shard::{Ending, Shard, SharedServices, change_metadata};
 use corelog_base::ErrorCode;
 use corelog_cluster::controller::{BrokerStart, assign_directories, register_broker, shut_down_broker, unfence_broker};
+use corelog_log_dirs::restored_backup::RestoredBackup;
 use corelog_log_dirs::{KnownDirs, MissingPartitions};
 use corelog_metadata::store::{MetadataLog, Peeked, StoreConfig, StoreError};
 use corelog_metadata::{BrokerEndpoint, MetadataDelta, MetadataImage};
@@ -39,7 +40,8 @@ pub async fn run(shard: &Rc<Shard>, startup: Startup) -> Ending {
 async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     startup::begin(shard, &startup).await?;
     let Some(log) = startup::open_metadata_log(shard, startup.peeked.take(), open).await else { return Ok(()) };
-    let log = log.map_err(|error| Failure(error.to_string()))?;
+    let mut log = log.map_err(|error| Failure(error.to_string()))?;
+    record_restore(shard, &mut log).await?;
     let image = Arc::new(log.image().clone());
     shard.metadata_writer.set_log(log);
     keep_missing_partitions(shard, &image, std::mem::take(&mut startup.known_dirs)).await;
@@ -56,6 +58,18 @@ async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     runtime::spawn(sweep_delegation_tokens(shard.clone())).detach();
     runtime::spawn(super::stalled_dirs::report_stalled_dirs(shard.clone())).detach();
     startup.announce_ready(shard);
+    Ok(())
+}
+
+/// Before any log is opened, so that retention finds the hold.
+async fn record_restore(shard: &Shard, log: &mut MetadataLog) -> Result<(), Failure> {
+    let Some(restored) = startup::restored_backup(shard).await? else { return Ok(()) };
+    let (now, dir) = (clock::now(), shard.shared.config.metadata_log_dir.clone());
+    let records = restored.records(log.image(), now.wall);
+    if !records.is_empty() {
+        log.append(records, now).await.map_err(|error| Failure(format!("cannot record the restore: {error}")))?;
+    }
+    runtime::blocking(move || RestoredBackup::remove(&dir)).await;
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use crate::shard::security::load_certificates;
 use crate::shard::{Shard, ShardIndex, post_all, remote, repair, wanted_logs};
 use corelog_log::directories::dir::LogDir;
 use corelog_log_dirs::KnownDirs;
+use corelog_log_dirs::restored_backup::{self, RestoredBackup};
 use corelog_metadata::MetadataImage;
 use corelog_metadata::store::{Peeked, StoreConfig, StoreError};
 use corelog_ring::mailbox::Receiver;
@@ -104,6 +105,13 @@ pub async fn begin(shard: &Rc<Shard>, startup: &Startup) -> Result<(), Failure> 
 async fn load_keys(shard: &Rc<Shard>) -> Result<(), Failure> {
     load_certificates(shard).await.map_err(Failure::of)?;
     unless_ending(shard, shard.key_readers.load(&shard.shared)).await.unwrap_or(Ok(())).map_err(Failure::of)
+}
+
+/// `Some` at the first start after `corelog restore` of a backup.
+pub async fn restored_backup(shard: &Shard) -> Result<Option<RestoredBackup>, Failure> {
+    let dir = shard.shared.config.metadata_log_dir.clone();
+    let read = runtime::blocking(move || RestoredBackup::read(&dir)).await;
+    read.map_err(|error| Failure(format!("cannot read {}: {error}", restored_backup::FILE)))
 }
 
 /// Opens all existing logs on the blocking pool. False if the broker was asked to stop meanwhile.

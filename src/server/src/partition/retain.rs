@@ -3,6 +3,7 @@
 use super::Partition;
 use corelog_base::{ErrorCode, LeaderEpoch, Now, Offset, TimestampMs};
 use corelog_log::removal::retention::Expired;
+use corelog_metadata::recovery;
 
 /// "Everything that is committed" in a DeleteRecords request.
 const HIGH_WATERMARK: i64 = -1;
@@ -29,10 +30,29 @@ impl Partition {
             return Err(ErrorCode::OffsetOutOfRange);
         }
         state.log.increment_start_offset(wanted);
+        state.ordered_start = state.ordered_start.max(wanted);
         drop(state);
         self.watches.fire();
         self.write_watches.fire();
         Ok(wanted)
+    }
+
+    /// The highest offset that DeleteRecords has asked this process for.
+    pub fn ordered_start(&self) -> Offset {
+        self.state.borrow().ordered_start
+    }
+
+    /// Whether a record of `epoch` is from before a recovery.
+    pub fn is_inherited(&self, epoch: LeaderEpoch) -> bool {
+        recovery::is_inherited(epoch, self.state.borrow().leader_epoch())
+    }
+
+    /// The offset after the last record from before a recovery. `None` if the log has none.
+    pub fn inherited_end(&self) -> Option<Offset> {
+        let log = &self.state.borrow().log;
+        let first_own = log.epochs().entries().iter().find(|entry| !self.is_inherited(entry.epoch));
+        let end = first_own.map_or(log.end_offset(), |entry| entry.start);
+        (self.is_inherited(LeaderEpoch(0)) && end > log.start_offset()).then_some(end)
     }
 
     /// Looks whether a record dated in the future holds up `retention.ms`. Gives its time when that is new.

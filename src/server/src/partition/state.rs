@@ -44,6 +44,8 @@ pub struct State<A = Acks> {
     pub awaits_remote_tier: bool,
     /// The log may be from a backup, and has met neither a leader nor the remote tier since.
     pub is_restored: bool,
+    /// This process has served DeleteRecords up to here.
+    pub ordered_start: Offset,
     /// As the registration says.
     is_in_isr: bool,
     /// Present while a reassignment adds this replica, until it is in the ISR.
@@ -70,6 +72,7 @@ impl<A> State<A> {
             has_gaps: self.has_gaps,
             awaits_remote_tier: self.awaits_remote_tier,
             is_restored: self.is_restored,
+            ordered_start: self.ordered_start,
             is_in_isr: self.is_in_isr,
             new_replica: self.new_replica,
             matched_in: self.matched_in,
@@ -97,6 +100,7 @@ impl State {
             has_gaps: false,
             awaits_remote_tier: false,
             is_restored: false,
+            ordered_start: Offset::ZERO,
             is_in_isr: false,
             new_replica: None,
             matched_in: LeaderEpoch(0),

@@ -13,6 +13,7 @@ use corelog_cluster::balancer::BalancerStatus;
 use corelog_cluster::controller::crashes::Incarnation;
 use corelog_cluster::controller::{ActiveController, ControllerConfig, Decision};
 use corelog_cluster::raft::{Quorum, QuorumStatus};
+use corelog_log_dirs::restored_backup::RestoredBackup;
 use corelog_metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord};
 use corelog_ring::{clock, mailbox, runtime};
 use futures_lite::future::or;
@@ -125,9 +126,20 @@ impl Control {
     }
 
     /// Acts as the controller whenever this node leads `quorum`. A new cluster begins with the `bootstrap` records.
-    pub fn start(&self, shard: &Rc<Shard>, quorum: Rc<Quorum>, bootstrap: Vec<MetadataRecord>) -> runtime::Task<()> {
+    pub fn start(
+        &self,
+        shard: &Rc<Shard>,
+        quorum: Rc<Quorum>,
+        bootstrap: Vec<MetadataRecord>,
+        restored: Option<RestoredBackup>,
+    ) -> runtime::Task<()> {
         let (shard, quorum) = (shard.clone(), self.quorum.get_or_init(|| quorum).clone());
         runtime::spawn(async move {
+            if let Some(restored) = restored {
+                record_restore(&quorum, restored).await;
+                let dir = shard.shared.config.metadata_log_dir.clone();
+                runtime::blocking(move || RestoredBackup::remove(&dir)).await;
+            }
             loop {
                 match quorum.active_epoch() {
                     Some(epoch) => shard.control.lead(&shard, &quorum, epoch, bootstrap.clone()).await,
@@ -160,6 +172,24 @@ impl Control {
         };
         or(deposed, or(ticks, self.balancing.run(shard))).await;
         self.active.take();
+    }
+}
+
+/// A restored voter leads only if no other has a later log, so then the whole cluster is restored. One that follows gets the
+/// leader's metadata, and records nothing.
+async fn record_restore(quorum: &Quorum, restored: RestoredBackup) {
+    loop {
+        let (changed, status) = (quorum.changed.listen(), quorum.status());
+        if let Some(epoch) = quorum.active_epoch()
+            && let Ok(end) = append(quorum, epoch, restored.records(&quorum.latest_image(), clock::now().wall))
+            && quorum.until_committed(epoch, end).await.is_ok()
+        {
+            return;
+        }
+        if status.leader.is_some() && status.role != "leader" && !status.recovering {
+            return;
+        }
+        or(changed, runtime::sleep(TICK)).await;
     }
 }
 

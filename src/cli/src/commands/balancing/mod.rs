@@ -1,8 +1,9 @@
-//! `corelog node` and `corelog balancer` (docs/cluster/NODES.md).
+//! `corelog node` and `corelog balancer` (docs/cluster/NODES.md), and `corelog accept-recovery`, which connects as they do.
 //!
 //! A command checks a request against the balancer's plan, stores it in the cluster, and waits. corelog's controller
 //! carries it out. Under Apache Kafka's controllers, the command runs the same balancer itself.
 
+pub mod accept_recovery;
 mod apply;
 pub mod balancer;
 mod may_stop;

@@ -16,18 +16,20 @@ const ANY_EPOCH: i64 = -1;
 /// present one or a later one. Other controllers answer NOT_CONTROLLER for the partition.
 pub const RAISE_LEADER_EPOCH: i8 = 100;
 
-/// The record that keeps the leader of `id` and gives it `epoch`.
+/// The records that keep the leader of `id`, give it `epoch`, and hold its earlier records.
 pub fn raise_leader_epoch(
     image: &MetadataImage,
     id: TopicIdPartition,
     epoch: LeaderEpoch,
-) -> Result<MetadataRecord, ErrorCode> {
+) -> Result<Vec<MetadataRecord>, ErrorCode> {
     let partition = find_partition(image, id)?;
     // Elections must not run out of epochs.
     if epoch <= partition.leader_epoch || epoch.0 > i32::MAX / 2 {
         return Err(ErrorCode::InvalidRequest);
     }
-    Ok(partition.in_leader_epoch(epoch).record(id.topic_id, id.partition, image.metadata_version()).into())
+    let raised = partition.in_leader_epoch(epoch).record(id.topic_id, id.partition, image.metadata_version());
+    let hold = (!corelog_metadata::recovery::is_held(image)).then(corelog_metadata::recovery::hold_record);
+    Ok(hold.into_iter().chain([raised.into()]).collect())
 }
 
 /// Each partition succeeds or fails by itself.
@@ -66,8 +68,9 @@ fn alter(
     let partition = find_partition(draft.image(), id)?;
     if proposal.leader_recovery_state == RAISE_LEADER_EPOCH {
         check_epochs(partition, sender, &Proposal { leader_epoch: partition.leader_epoch.0, ..proposal.clone() })?;
-        let record = raise_leader_epoch(draft.image(), id, LeaderEpoch(proposal.leader_epoch))?;
-        draft.push(record);
+        for record in raise_leader_epoch(draft.image(), id, LeaderEpoch(proposal.leader_epoch))? {
+            draft.push(record);
+        }
         return Ok(PartitionData { partition_index: id.partition, ..Default::default() });
     }
     check_epochs(partition, sender, proposal)?;

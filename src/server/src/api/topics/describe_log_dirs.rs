@@ -3,14 +3,14 @@
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::shard::log_dir_moves::{is_cordoned, logs_in_dirs};
-use crate::shard::{LogInDir, ShardIndex};
+use crate::shard::{LogInDir, ShardIndex, remote};
 use corelog_base::ErrorCode;
 use corelog_base::local::join_all;
 use corelog_cluster::peer::before;
 use corelog_log::directories::dir::LogDir;
-use corelog_protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
-use corelog_protocol::messages::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
+use corelog_protocol::messages::extended::describe_log_dirs_request::DescribeLogDirsRequest;
+use corelog_protocol::messages::extended::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic, HeldLog,
 };
 use corelog_ring::{clock, fs, runtime};
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -59,6 +59,7 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
             ..DescribeLogDirsResult::default()
         }));
     }
+    let held_logs = if request.include_held_logs { remote::held_logs(shard, true).await } else { Vec::new() };
     let paths = shard.shared.config.log_dirs.clone();
     let is_large = by_core.iter().map(Vec::len).sum::<usize>()
         + request.topics.iter().flatten().map(|it| 1 + it.partitions.len()).sum::<usize>()
@@ -69,9 +70,21 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
         for (result, path) in results.iter_mut().zip(&paths).filter(|(result, _)| result.error_code == 0) {
             result.topics = topics_in(path, &logs, &wanted);
         }
-        DescribeLogDirsResponse { results, ..DescribeLogDirsResponse::default() }
+        let held_logs = held_logs.iter().map(describe_held).collect();
+        DescribeLogDirsResponse { results, held_logs, ..DescribeLogDirsResponse::default() }
     };
     Ok(if is_large { runtime::blocking_for_requests(list_logs).await } else { list_logs() })
+}
+
+fn describe_held(log: &remote::HeldLog) -> HeldLog {
+    HeldLog {
+        topic: (*log.name.topic).into(),
+        partition: log.name.partition,
+        bytes: log.bytes.cast_signed(),
+        expired_bytes: log.expired_bytes.cast_signed(),
+        next_log_start_offset: log.next_start.0,
+        is_incomplete: log.is_incomplete,
+    }
 }
 
 fn wanted(request: &DescribeLogDirsRequest) -> Wanted {

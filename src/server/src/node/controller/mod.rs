@@ -75,7 +75,8 @@ impl Controller {
         let open = async |store, peeked| Quorum::open(config.clone(), store, peeked).await;
         let Some(quorum) = startup::open_metadata_log(shard, startup.peeked.take(), open).await else { return Ok(()) };
         let quorum = quorum.map_err(|error| Failure(error.to_string()))?;
-        let _control = shard.control.start(shard, quorum.clone(), bootstrap);
+        let restored = startup::restored_backup(shard).await?;
+        let _control = shard.control.start(shard, quorum.clone(), bootstrap, restored);
         startup.accept(shard).await?;
         // Without waiting for a leader: the other voters may be started only once this one is ready.
         if self.broker.is_none() {

@@ -11,6 +11,7 @@ pub(super) mod index_repair;
 pub(super) mod journal;
 pub(super) mod metadata_snapshots;
 pub(super) mod open_files;
+pub(super) mod recovery_hold;
 pub(super) mod retention;
 pub mod stray_logs;
 pub(super) mod stray_room;

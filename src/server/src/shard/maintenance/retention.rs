@@ -7,6 +7,7 @@ use super::flush::flush;
 use super::housekeeping::{set_checkpoint, write_checkpoints};
 use super::index_repair::repair_damaged_indexes;
 use super::metadata_snapshots::shorten_metadata_log;
+use super::recovery_hold;
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::failure::{close_if_inconsistent, disk_failed};
@@ -181,7 +182,7 @@ fn warn_of_future_timestamp(partition: &Partition) {
     }
 }
 
-async fn look_at_ages(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Result<()> {
+pub(in crate::shard) async fn look_at_ages(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Result<()> {
     let version =
         || (partition.with_log(|log| (!log.is_replacing()).then(|| log.generation())), partition.first_segment());
     let Some(look) = partition.with_log(|log| log.look_at_ages(shard.now())) else { return Ok(()) };
@@ -203,13 +204,14 @@ async fn look_at_ages(shard: &Rc<Shard>, partition: &Rc<Partition>) -> io::Resul
 }
 
 async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpointed_start: Offset) -> io::Result<()> {
+    let is_spared = partition.expired(shard.now()).is_some() && recovery_hold::spares(shard, partition).await;
     let now = shard.now();
     let Some(expired) = partition.expired(now) else { return Ok(()) };
     // A round that loses a segment has to begin again, and might never end.
     if shard.replicas.leases.has(&partition.id, Job::Compaction) && !partition.with_log(|log| log.health().is_full()) {
         return Ok(());
     }
-    if expired.all {
+    if expired.all && !is_spared {
         partition.with_log(|log| log.roll(now));
         partition.clone().write_accepted().await?;
         shard.maintenance.flusher.flush_as_asked(shard, partition);
@@ -217,7 +219,9 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpoint
     }
     let limit =
         if needs_start_checkpoint(partition, checkpointed_start) { checkpointed_start } else { Offset(i64::MAX) };
-    let limit = limit.min(checkpoint_next_start(shard, partition, now).await).min(partition.high_watermark());
+    let next_start =
+        if is_spared { partition.start_offset() } else { checkpoint_next_start(shard, partition, now).await };
+    let limit = limit.min(next_start).min(partition.high_watermark());
     let Some((removed, why)) = partition.with_log(|log| log.remove_expired(limit, now)) else { return Ok(()) };
     let (start, tier) = (partition.local_start_offset(), if partition.is_tiered() { "local " } else { "" });
     tracing::info!(

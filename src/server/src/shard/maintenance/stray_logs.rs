@@ -13,7 +13,7 @@ use corelog_log::removal::Cause;
 use corelog_log::removal::comparison::{Compared, ComparedLog, Comparison, delete_copied_segment};
 use corelog_log::removal::stray::StrayLog;
 use corelog_log::removal::stray_evidence::{HealthyReplica, StrayEvidence};
-use corelog_metadata::{MetadataDelta, MetadataImage};
+use corelog_metadata::{MetadataDelta, MetadataImage, recovery};
 use corelog_ring::runtime::Disk;
 use corelog_ring::{errno, fs, runtime};
 use futures_lite::future::or;
@@ -327,6 +327,10 @@ async fn evidence(
         && image.topic_by_id(&topic_id).is_some_and(|it| shard.topic_config(&image, &it.name).unclean_leader_election)
         && lacks_room(stray.path.clone()).await;
     if stray.cause == Cause::Journal || evidence.reason(stray.cause).is_some() {
+        return Some(evidence);
+    }
+    // An inherited log start offset is no evidence that its records may go.
+    if stray.cause == Cause::Truncation && recovery::is_held(&image) {
         return Some(evidence);
     }
     let mut log = healthy_log(shard, id, Offset::ZERO).await.filter(|it| it.is_in_sync)?;

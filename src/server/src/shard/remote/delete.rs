@@ -1,9 +1,10 @@
 //! Deletes remote segments. The metadata topic names every segment until its objects are gone, so a deletion that an
 //! outage or a kill interrupts is taken up again.
 
+use super::hold::with_deletable;
 use super::manager::Manager;
 use super::metadata::Metadata;
-use super::{on_owner, with_lineage};
+use super::on_owner;
 use crate::shard::Shard;
 use crate::shard::cluster::until_image_is_current;
 use corelog_base::local::join_all;
@@ -100,11 +101,12 @@ impl Manager {
     pub(super) async fn expire(&self, id: TopicIdPartition) -> Result<bool, String> {
         let logs = self.metadata.logs.clone();
         let list = on_owner(&self.metadata.shard, id, move |owner, partition| {
-            let list = with_lineage(owner, &logs, id, |log, lineage| {
-                let deletable = lineage.deletable(log.start_offset()).take(SEGMENTS_PER_JOB);
-                deletable.map(|segment| (lineage.segments.locate(segment), segment.state)).collect::<Vec<_>>()
-            });
-            ready(list.ok().filter(|_| partition.leads().is_some()))
+            let index = logs.index();
+            ready(index.segments(id).filter(|_| partition.leads().is_some()).map(|segments| {
+                with_deletable(owner, &partition, segments, |deletable| {
+                    Vec::from_iter(deletable.take(SEGMENTS_PER_JOB).map(|it| (segments.locate(it), it.state)))
+                })
+            }))
         });
         let mut doomed = list.await.flatten().unwrap_or_default();
         doomed.retain(|(segment, _)| !self.uploading.borrow().contains(&segment.id));

@@ -8,6 +8,7 @@ mod copy;
 mod delete;
 mod deletion_orders;
 mod follower;
+mod hold;
 mod manager;
 mod metadata;
 mod metadata_topic;
@@ -23,6 +24,7 @@ mod unreadable;
 mod verify;
 
 pub(super) use follower::{PrefixRequest, find_prefix};
+pub use hold::{HeldLog, held_logs};
 pub use manager::start_manager;
 pub use offsets::search_both_tiers;
 pub use read::{ReadLimits, read_remote};

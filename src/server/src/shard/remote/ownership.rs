@@ -7,8 +7,8 @@ use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_base::{Instant, Uuid};
 use corelog_log_dirs::remote_owner::OwnerFile;
 use corelog_log_dirs::tiered;
-use corelog_metadata::MetadataImage;
 use corelog_metadata::features::REMOTE_GENERATION;
+use corelog_metadata::{MetadataImage, recovery};
 use corelog_remote_storage::ownership::{self, Claim, NotOwner, READ_ONLY, Standing};
 use corelog_remote_storage::{ErrorKind, StorageError};
 use corelog_ring::{clock, runtime};
@@ -192,6 +192,9 @@ impl Metadata {
         if ownership.generation().is_none() {
             let generation = self.shard.with_image(generation_of_peers);
             ownership.state().file = generation.map(|generation| OwnerFile { generation, ..Default::default() });
+        }
+        if ownership.generation().is_none() && self.shard.with_image(recovery::is_read_only_copy) {
+            return Ok(Standing::ReadOnly(NotOwner::Copy));
         }
         let claim = Claim {
             cluster_id,

@@ -1,8 +1,10 @@
 //! The periodic scan of one core's tiered logs: it applies retention, and finds segments to upload and to delete.
 
+use super::hold::with_deletable;
 use super::{RemoteLogs, RemoteSizes, may_lack_records};
 use crate::partition::Partition;
 use crate::shard::Shard;
+use crate::shard::maintenance::recovery_hold::held_end;
 use corelog_base::{Offset, TimestampMs, TopicIdPartition, Uuid};
 use corelog_log::Log;
 use corelog_remote_log::{Lineage, PartitionSegments, RetentionLimits, Summary};
@@ -156,8 +158,8 @@ impl Scan {
             self.summaries.insert(partition.id, summary);
         }
         let mut sizes = RemoteSizes { bytes: segments.finished_bytes(), segments: count as u64, ..Default::default() };
-        partition.with_log(|log| {
-            for segment in (Lineage { segments, epochs: log.epochs() }).deletable(log.start_offset()) {
+        with_deletable(&self.shard, partition, segments, |deletable| {
+            for segment in deletable {
                 sizes.delete_lag_segments += 1;
                 sizes.delete_lag_bytes += u64::from(segment.size_bytes);
             }
@@ -197,6 +199,7 @@ fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &Part
     let Some((existing, retained)) = partition.with_log(|log| wanted_starts(log, segments, remote_bytes, now)) else {
         return;
     };
+    let retained = if held_end(shard, partition).is_some() { existing } else { retained };
     if (existing > start && may_lack_records(shard, partition.id)) || !partition.raise_start_offset(retained) {
         return;
     }
@@ -216,7 +219,7 @@ fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &Part
 }
 
 /// The first offset that exists, and the first that retention keeps.
-fn wanted_starts(
+pub(super) fn wanted_starts(
     log: &Log,
     segments: &PartitionSegments,
     remote_bytes: u64,

@@ -11,8 +11,8 @@ use corelog_cluster::controller::{Decision, RAISE_LEADER_EPOCH, raise_leader_epo
 use corelog_log::Truncation;
 use corelog_log::removal::{Cause, Disposal};
 use corelog_metadata::LeaderRecoveryState;
+use corelog_metadata::recovery::EPOCH_STEP;
 use corelog_protocol::messages::alter_partition_request::{AlterPartitionRequest, PartitionData, TopicData};
-use corelog_remote_log::RESTORE_EPOCH_STEP;
 use corelog_ring::{process, runtime};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
@@ -132,8 +132,7 @@ async fn choose_epoch(
     elected_in: LeaderEpoch,
 ) -> Result<LeaderEpoch, String> {
     let Some(used) = point.uploaded_epoch.max(request.end.epoch) else { return Ok(elected_in) };
-    let (is_required, far) =
-        (point.truncation.is_some() && used >= elected_in, used.0.saturating_add(RESTORE_EPOCH_STEP));
+    let (is_required, far) = (point.truncation.is_some() && used >= elected_in, used.0.saturating_add(EPOCH_STEP));
     if !(is_required || (request.is_restored && elected_in.0 < far)) {
         return Ok(elected_in);
     }
@@ -163,7 +162,7 @@ async fn request_epoch(
         current.filter(|(epoch, _)| *epoch == elected_in).ok_or("its leader epoch has changed")?;
     if !shard.is_member() {
         let change = change_metadata(shard, move |image, _| match raise_leader_epoch(image, id, epoch) {
-            Ok(record) => Decision { records: vec![record], response: ErrorCode::None },
+            Ok(records) => Decision { records, response: ErrorCode::None },
             Err(error) => Decision::unchanged(error),
         });
         return change.await.map_err(|error| error.to_string());

@@ -1,0 +1,22 @@
+//! What a recovery holds on this broker.
+
+use super::{HEALTH_TIMEOUT, Monitor, within};
+use crate::shard::remote::held_logs;
+use corelog_metadata::recovery::is_held;
+
+/// The sums over its held logs. They are `None` if a core does not answer.
+#[derive(Clone, Copy, Debug)]
+pub struct RecoveryHold {
+    pub logs: Option<usize>,
+    pub bytes: Option<u64>,
+}
+
+impl Monitor<'_> {
+    /// `None` unless a recovery waits to be accepted. Visits every log.
+    pub async fn recovery_hold(self) -> Option<RecoveryHold> {
+        self.0.with_image(is_held).then_some(())?;
+        let held = within(HEALTH_TIMEOUT, held_logs(self.0, false)).await;
+        let bytes = held.as_ref().map(|logs| logs.iter().map(|log| log.bytes).sum());
+        Some(RecoveryHold { logs: held.map(|logs| logs.len()), bytes })
+    }
+}

@@ -1,0 +1,46 @@
+//! After a recovery, retention spares the inherited records until an operator accepts the result
+//! (docs/operate/AFTER_A_RECOVERY.md). `corelog_metadata::recovery` has the invariants.
+
+use crate::partition::Partition;
+use crate::shard::Shard;
+use corelog_base::Offset;
+use corelog_metadata::recovery::is_held;
+use corelog_ring::fs;
+use std::path::Path;
+use std::time::Duration;
+
+/// A disk with less than this part free counts as about to fill.
+const FREE_PART_MIN: u64 = 50;
+
+/// The end of the partition's held records. Retention deletes from the start of a log, so it spares the later ones too.
+pub(in crate::shard) fn held_end(shard: &Shard, partition: &Partition) -> Option<Offset> {
+    partition.inherited_end().filter(|_| shard.with_image(is_held))
+}
+
+/// Whether retention would delete the last copy of held records. Segments that are verified in the remote tier may go.
+pub(in crate::shard) fn holds_local_segments(shard: &Shard, partition: &Partition) -> bool {
+    held_end(shard, partition).is_some() && !partition.with_log(|log| log.config().tiered.is_some_and(|it| it.copies))
+}
+
+/// Whether retention has to spare the log now. A hold that nobody ends must not fill the disk.
+pub(super) async fn spares(shard: &Shard, partition: &Partition) -> bool {
+    if !holds_local_segments(shard, partition) {
+        return false;
+    }
+    let Some(dir) = shard.shared.log_dirs.of_partition(&partition.name) else { return true };
+    if !dir.health().is_full() && !is_about_to_fill(shard, partition, dir.path()).await {
+        return true;
+    }
+    tracing::warn!(
+        topic = %partition.name.topic, partition = %partition.name,
+        "the disk is about to fill, so retention deletes recovered records although the recovery is not accepted"
+    );
+    false
+}
+
+async fn is_about_to_fill(shard: &Shard, partition: &Partition, dir: &Path) -> bool {
+    let path = dir.to_owned();
+    let Ok((free, total)) = partition.disk().run(move || fs::free_and_total_bytes(&path)).await else { return false };
+    let two_checks = Duration::from_millis(shard.shared.config.log.retention_check_interval_ms.unsigned_abs()) * 2;
+    free < total / FREE_PART_MIN || shard.shared.fill_rates.full_in(dir, free).is_some_and(|time| time <= two_checks)
+}
