@@ -7,6 +7,9 @@ use crate::{PartitionSegments, Segment};
 use corelog_base::{Offset, TimestampMs, Uuid};
 use corelog_log::format::epochs::{EpochStart, Epochs};
 
+/// A store that damages every object must not be filled with further ones.
+const COPIES_MAX: usize = 4;
+
 /// A partition's finished segments, as one replica sees them.
 #[derive(Clone, Copy)]
 pub struct Lineage<'a> {
@@ -64,6 +67,16 @@ impl<'a> Lineage<'a> {
         std::iter::successors(self.find(offset), move |span| self.find(span.end))
     }
 
+    /// [`Self::chain`] around the `failed` segments. It ends where no other copy exists, so that the records are uploaded again.
+    pub fn readable_chain(self, offset: Offset, failed: &[Uuid]) -> impl Iterator<Item = Span<'a>> {
+        let find = move |offset| {
+            let span = self.find(offset)?;
+            let span = if failed.contains(&span.segment.id) { self.avoiding(span, failed) } else { return Some(span) };
+            (!failed.contains(&span.segment.id) || self.segments.covering(offset).count() >= COPIES_MAX).then_some(span)
+        };
+        std::iter::successors(find(offset), move |span| find(span.end))
+    }
+
     /// The first offset from `offset` on that no segment serves.
     pub fn covered_end(self, offset: Offset) -> Offset {
         self.chain(offset).last().map_or(offset, |span| span.end)
@@ -83,6 +96,12 @@ impl<'a> Lineage<'a> {
     /// All spans from `offset` on, by start offset. They may overlap.
     pub(crate) fn spans(self, offset: Offset) -> impl Iterator<Item = Span<'a>> {
         self.segments.finished_from(offset).filter_map(move |segment| self.span(segment, offset))
+    }
+
+    /// [`Self::spans`] without those that were uploaded twice, which must not count twice for `retention.bytes`.
+    pub(crate) fn distinct_spans(self, offset: Offset) -> impl Iterator<Item = Span<'a>> {
+        let mut previous = None;
+        self.spans(offset).filter(move |it| previous.replace((it.from, it.end)) != Some((it.from, it.end)))
     }
 
     /// The first span in `from..before` that may have a record at `timestamp` or later.

@@ -41,7 +41,7 @@ impl<'a> Lineage<'a> {
         let inputs = Inputs { changes: self.segments.changes, starts: [log_start, local_start], epochs };
         earlier.filter(|earlier| earlier.inputs == inputs).unwrap_or_else(|| Summary {
             first_gap: self.first_gap(log_start, local_start),
-            bytes: self.spans(log_start).map(|span| u64::from(span.segment.size_bytes)).sum(),
+            bytes: self.distinct_spans(log_start).map(|span| u64::from(span.segment.size_bytes)).sum(),
             inputs,
         })
     }
@@ -72,7 +72,7 @@ impl<'a> Lineage<'a> {
     pub fn retained_from(self, log_start: Offset, limits: RetentionLimits) -> Offset {
         let mut excess = limits.bytes_max.map_or(0, |max| limits.bytes.saturating_sub(max));
         let mut start = log_start;
-        for span in self.spans(log_start) {
+        for span in self.distinct_spans(log_start) {
             let size = u64::from(span.segment.size_bytes);
             let is_old = limits.oldest_kept.is_some_and(|oldest| span.segment.max_timestamp < oldest);
             let is_expired = is_old || (excess > 0 && excess >= size);

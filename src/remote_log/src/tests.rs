@@ -292,3 +292,21 @@ fn an_unreadable_segment_is_replaced_only_by_one_of_the_same_history() {
         assert_eq!((span.segment.id, span.from), (id_of(expected), Offset(7)));
     }
 }
+
+#[test]
+fn an_unreadable_segment_is_uploaded_again_a_few_times_and_counts_once() {
+    let (mut index, epochs) = (index_of(&[(&[(0, 0)], 10), (&[(0, 10)], 20), (&[(0, 20)], 30)]), history(&[(0, 0)]));
+    let end = |index: &RemoteIndex, failed: &[Uuid]| {
+        lineage(index, &epochs).readable_chain(Offset::ZERO, failed).last().map(|span| span.end.0)
+    };
+    let mut failed = vec![id_of(1)];
+    for copy in 3..6 {
+        assert_eq!(end(&index, &failed), Some(10));
+        push(&mut index, &started(copy, &[(0, 10)], 20));
+        push(&mut index, &update(copy, CopyFinished));
+        assert_eq!(end(&index, &failed), Some(30));
+        failed.push(id_of(copy));
+    }
+    assert_eq!(end(&index, &failed), Some(30));
+    assert_eq!(lineage(&index, &epochs).summarize(Offset::ZERO, Offset(30), None).bytes, 300);
+}

@@ -177,10 +177,11 @@ impl RemoteStorage {
         })
     }
 
-    /// Succeeds if this broker can read the segment from the store now.
-    pub fn verify_segment(&self, segment: RemoteSegment) -> Pending<()> {
+    /// Succeeds if this broker can read the segment from the store now. `is_whole` also has every byte verified, unless
+    /// the store has done that with a checksum of the upload.
+    pub fn verify_segment(&self, segment: RemoteSegment, is_whole: bool) -> Pending<()> {
         let reads = self.0.reads.clone();
-        self.spawn(async move { reads.downloads.verify(&segment).await })
+        self.spawn(async move { reads.downloads.verify(&segment, is_whole).await })
     }
 
     /// The segments of a partition that have any object, by start offset.

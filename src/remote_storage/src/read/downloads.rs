@@ -149,13 +149,29 @@ impl Downloads {
     }
 
     /// Reads the manifest, its key and the last byte of each other object from the store, whatever the cache has.
-    pub async fn verify(&self, segment: &RemoteSegment) -> Result<()> {
+    pub async fn verify(&self, segment: &RemoteSegment, is_whole: bool) -> Result<()> {
         let open = self.load_segment(segment).await?;
+        if is_whole && !self.store.verifies_uploads() {
+            return self.verify_content(&Arc::new(open)).await;
+        }
         let log_end = open.chunks.stored_range(&(0..open.chunks.count())).end;
         let indexes = open.indexes.iter().flatten().filter(|range| range.size > 0);
         let indexes_end = indexes.map(|range| u64::from(range.position) + u64::from(range.size)).max().unwrap_or(0);
         for (suffix, end) in [(LOG, log_end), (INDEXES, indexes_end)].into_iter().filter(|(_, end)| *end > 0) {
             self.store.get_range(&open.key.object(suffix), end - 1..end).await?;
+        }
+        Ok(())
+    }
+
+    async fn verify_content(&self, open: &Arc<OpenSegment>) -> Result<()> {
+        let mut position = 0;
+        while position < open.chunks.segment_bytes {
+            position += self.uncached(open, position, BLOCK_BYTES).await?.0.len();
+        }
+        for index in IndexType::ALL {
+            if let Some(range) = open.indexes[index as usize].filter(|range| range.size > 0) {
+                self.load_index(open, index, range).await?;
+            }
         }
         Ok(())
     }

@@ -40,6 +40,7 @@ pub(super) struct Client {
     /// Takes over once the store has refused a checksum header, as some with S3's interface do, until it fails too.
     pub without_checksums: Option<Arc<dyn ObjectStore>>,
     refuses_checksums: AtomicBool,
+    pub sends_checksums: bool,
     /// Of new objects.
     pub attributes: Attributes,
     pub extension: Extension,
@@ -50,7 +51,13 @@ impl Client {
     pub fn new(objects: impl ObjectStore, explainer: Arc<Explainer>) -> Self {
         let (without_checksums, refuses_checksums, attributes) = Default::default();
         let (objects, extension) = (Arc::new(objects), Extension::None);
-        Self { objects, without_checksums, refuses_checksums, attributes, extension, explainer }
+        Self { objects, without_checksums, refuses_checksums, sends_checksums: true, attributes, extension, explainer }
+    }
+
+    pub fn verifies_uploads(&self) -> bool {
+        self.sends_checksums
+            && !self.refuses_checksums.load(Ordering::Relaxed)
+            && !matches!(self.extension, Extension::Directory(_))
     }
 
     async fn write<'a, T>(

@@ -175,6 +175,11 @@ impl Store {
         self.request(Action::List, "", client.bucket_setting(name).boxed()).await
     }
 
+    /// Whether the store refuses an upload whose checksum does not match.
+    pub fn verifies_uploads(&self) -> bool {
+        matches!(&self.connection, Connection::Client(client) if client.verifies_uploads())
+    }
+
     pub fn url(&self, key: &str) -> String {
         self.explainer.url(key)
     }

@@ -64,6 +64,7 @@ pub(super) fn connect(config: &StoreConfig, s3: &S3Config, explainer: Arc<Explai
             Client::new(builder.build().map_err(refusal)?, explainer)
         }
     };
+    client.sends_checksums = s3.store_checksums != Some(false);
     if s3.store_checksums.is_none() {
         client.without_checksums = Some(Arc::new(store.clone()));
     }

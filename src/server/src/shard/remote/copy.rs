@@ -52,7 +52,7 @@ fn choose(logs: &RemoteLogs, partition: &Partition) -> Option<Upload> {
     let segments = index.segments(partition.id)?;
     let leads = partition.leads().is_some();
     let source = partition.with_log(|log| {
-        refresh(log, segments);
+        refresh(logs, log, segments);
         (leads || has_skipped_records(log, segments)).then_some(())?;
         log.next_upload(last_stable).filter(|_| !log.is_upload_delayed(corelog_ring::clock::now().wall))
     })?;

@@ -221,7 +221,7 @@ impl Metadata {
         };
         let mut absence = None;
         for sample in samples {
-            match storage.verify_segment(sample).await {
+            match storage.verify_segment(sample, false).await {
                 Ok(()) => return ownership::check(storage, claim, true).await,
                 Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Corrupt) => absence = Some(error),
                 Err(error) => return Err(error),

@@ -1,12 +1,14 @@
 //! The periodic scan of one core's tiered logs: it applies retention, and finds segments to upload and to delete.
 
 use super::hold::with_deletable;
+use super::verify::unverified;
 use super::{RemoteLogs, RemoteSizes, may_lack_records};
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::maintenance::recovery_hold::held_end;
 use corelog_base::{Offset, TimestampMs, TopicIdPartition, Uuid};
 use corelog_log::Log;
+use corelog_log::tiered::TieredOffsets;
 use corelog_remote_log::{Lineage, PartitionSegments, RetentionLimits, Summary};
 use corelog_ring::runtime;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,17 +87,13 @@ impl Scan {
             let segments = index.segments(id);
             steps += segments.map_or(0, |it| it.iter().len() / SEGMENTS_PER_STEP);
             if let Some(segments) = segments {
-                partition.with_log(|log| refresh(log, segments));
+                partition.with_log(|log| refresh(logs, log, segments));
                 if partition.follows().is_some() && partition.with_log(|log| has_skipped_records(log, segments)) {
                     self.found.with_uploads.push(id);
                 }
             }
-            let high_watermark = partition.high_watermark();
-            let unverified = partition.with_log(|log| {
-                log.reset_age_if_empty(now.wall);
-                log.expired_unverified(high_watermark, now)
-            });
-            self.found.with_unverified.extend(unverified.map(|_| id));
+            partition.with_log(|log| log.reset_age_if_empty(now.wall));
+            self.found.with_unverified.extend(unverified(&self.shard, &partition).map(|_| id));
             self.found.settled += usize::from(partition.leads().is_some() || partition.follower_lag().is_some());
             let sizes = partition.leads().map(|_| self.scan_leader(logs, &partition, segments));
             self.found.sizes.entry(id.topic_id).or_default().add(sizes.unwrap_or_default());
@@ -177,20 +175,24 @@ fn describe_gap(partition: &Partition, Range { start, end }: Range<Offset>) -> S
 }
 
 /// Tells the log how far its local records are in finished segments.
-pub(super) fn refresh(log: &mut Log, segments: &PartitionSegments) {
+pub(super) fn refresh(logs: &RemoteLogs, log: &mut Log, segments: &PartitionSegments) {
     let (start, local_start) = (log.start_offset(), log.local_start_offset());
     let missing = Lineage { segments, epochs: log.epochs() }.missing_epochs(start, local_start);
     if !missing.is_empty() {
         log.prepend_epochs(&missing);
     }
-    let end = Lineage { segments, epochs: log.epochs() }.covered_end(local_start);
-    log.set_tiered_end(end);
+    let lineage = Lineage { segments, epochs: log.epochs() };
+    let end = logs.unreadable.with_chain(lineage, local_start, |spans| spans.last().map(|span| span.end));
+    log.set_tiered_end(end.unwrap_or(local_start));
 }
 
-/// Whether the leader has uploaded later records than this follower's next ones. It has lost them then, so the follower uploads.
+/// Whether the leader has uploaded later records than this follower's next ones, or their segment cannot be read. The leader may
+/// no longer have them, so the follower uploads.
 pub(super) fn has_skipped_records(log: &Log, segments: &PartitionSegments) -> bool {
     let lineage = Lineage { segments, epochs: log.epochs() };
-    log.tiered_offsets().is_some_and(|uploaded| lineage.has_skipped(uploaded.end, log.written_offset()))
+    log.tiered_offsets().is_some_and(|TieredOffsets { end, .. }| {
+        lineage.has_skipped(end, log.written_offset()) || (end < log.active_base() && lineage.find(end).is_some())
+    })
 }
 
 /// Applies `retention.ms` and `retention.bytes`. The segments are deleted afterwards.

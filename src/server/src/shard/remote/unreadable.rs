@@ -1,8 +1,9 @@
-//! The remote segments that were missing or damaged when they were read. Their readers turn to an overlapping one, if any.
+//! The remote segments that were missing or damaged when they were read. Their readers turn to an overlapping one, if any,
+//! and a replica that still has their records uploads them again.
 //!
 //! A restore can record a duplicate upload that the store's former owner then deletes.
 
-use corelog_base::{Instant, TopicIdPartition, Uuid};
+use corelog_base::{Instant, Offset, TopicIdPartition, Uuid};
 use corelog_remote_log::{Lineage, Span};
 use corelog_remote_storage::{ErrorKind, StorageError};
 use std::collections::BTreeMap;
@@ -24,6 +25,18 @@ impl UnreadableSegments {
             }
             ids.push(segment);
         }
+    }
+
+    /// Looks at [`Lineage::readable_chain`].
+    pub fn with_chain<'a, R>(
+        &self,
+        lineage: Lineage<'a>,
+        offset: Offset,
+        look: impl FnOnce(&mut dyn Iterator<Item = Span<'a>>) -> R,
+    ) -> R {
+        // A copy, because all cores scan at once.
+        let failed = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        look(&mut lineage.readable_chain(offset, &failed))
     }
 
     pub fn avoid<'a>(&self, lineage: Lineage<'a>, span: Span<'a>) -> Span<'a> {
