@@ -140,6 +140,16 @@ impl Client {
     }
 
     pub async fn put_if(&self, key: &str, payload: PutPayload, expected: Option<Version>) -> Result<bool> {
+        // Ceph and others compare If-Match with the ETag without its quotes. The condition means the same in both forms.
+        let bare = expected.as_ref().and_then(|it| it.e_tag.as_deref()?.strip_prefix('"')?.strip_suffix('"'));
+        let bare = bare.filter(|_| matches!(self.extension, Extension::S3(_))).map(str::to_owned);
+        match (self.put_once_if(key, payload.clone(), expected).await?, bare) {
+            (false, e_tag @ Some(_)) => self.put_once_if(key, payload, Some(Version { e_tag, version: None })).await,
+            (is_written, _) => Ok(is_written),
+        }
+    }
+
+    async fn put_once_if(&self, key: &str, payload: PutPayload, expected: Option<Version>) -> Result<bool> {
         use object_store::Error::{AlreadyExists, Precondition};
         let (path, mode) = (self.path(key)?, expected.map_or(PutMode::Create, PutMode::Update));
         let options = PutOptions { mode, ..self.attributes.clone().into() };
