@@ -1,7 +1,8 @@
 //! The versions of one part of the catalog, in a fixed number of objects.
 //!
 //! Version `n` goes to the slot that counts its trailing zero bits. So no write replaces the version before it, the older
-//! ones that remain are spaced ever wider, and nothing has to be listed or deleted.
+//! ones that remain are spaced ever wider, and nothing has to be listed or deleted. A cluster's catalog has several sets of
+//! such slots, which take turns, so that a few corrections do not replace the version before a mistake.
 
 use super::Subject;
 use crate::error::{ErrorKind, Result, StorageError};
@@ -12,6 +13,8 @@ use serde::{Deserialize, Serialize};
 
 const FORMAT_VERSION: u32 = 2;
 const SLOTS: u32 = 12;
+/// The last eight versions always stay.
+const CLUSTER_SETS: u32 = 4;
 
 /// One version.
 #[derive(Debug, PartialEq, Eq)]
@@ -59,7 +62,31 @@ impl Series {
 
     /// The names that its objects can have.
     pub fn objects(&self) -> Vec<String> {
-        (0..SLOTS).map(|slot| self.object(slot)).collect()
+        (0..SLOTS * self.sets()).map(|slot| self.object(slot)).collect()
+    }
+
+    fn sets(&self) -> u32 {
+        if matches!(self.subject, Subject::Cluster { .. }) { CLUSTER_SETS } else { 1 }
+    }
+
+    fn slot_of(&self, sequence: u64) -> u32 {
+        let zeros = sequence.trailing_zeros().min(SLOTS - 1);
+        zeros + SLOTS * ((sequence >> (zeros + 1)) % u64::from(self.sets())) as u32
+    }
+
+    /// The first slots of the sets have one of the last two versions.
+    async fn read_last(&self, storage: &RemoteStorage) -> Result<Header> {
+        let mut last = Header::default();
+        for set in 0..self.sets() {
+            match read(storage, self.object(set * SLOTS)).await {
+                Ok(Some((header, _))) if header.written_at_ms > last.written_at_ms => last = header,
+                Ok(_) => {}
+                // S3 denies the read of a missing object to those who may not list.
+                Err(error) if matches!(error.kind, ErrorKind::Corrupt | ErrorKind::Misconfigured) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(last)
     }
 
     fn object(&self, slot: u32) -> String {
@@ -70,13 +97,7 @@ impl Series {
     pub async fn write(&mut self, storage: &RemoteStorage, version: Stored<Bytes>) -> Result<()> {
         let last = match self.last {
             Some(last) => last,
-            // Slot 0 has one of the last two versions.
-            None => match read(storage, self.object(0)).await {
-                Ok(found) => found.map(|(header, _)| header).unwrap_or_default(),
-                // S3 denies the read of a missing object to those who may not list.
-                Err(error) if matches!(error.kind, ErrorKind::Corrupt | ErrorKind::Misconfigured) => Header::default(),
-                Err(error) => return Err(error),
-            },
+            None => self.read_last(storage).await?,
         };
         let mut header = Header {
             version: FORMAT_VERSION,
@@ -85,7 +106,7 @@ impl Series {
             written_at_ms: version.written_at_ms.max(last.written_at_ms.saturating_add(1)),
             crc32c: 0,
         };
-        let (store, name) = (storage.clone(), self.object(header.sequence.trailing_zeros().min(SLOTS - 1)));
+        let (store, name) = (storage.clone(), self.object(self.slot_of(header.sequence)));
         let write = async move {
             header.crc32c = header.checksum(&version.content);
             let object = Bytes::from([&super::encode(&header), &b"\n"[..], &version.content].concat());

@@ -37,6 +37,22 @@ fn any_damaged_version_leaves_the_latest_or_the_one_before_it() {
             );
             bucket.insert(&key, intact);
         }
-        assert!(bucket.keys().len() <= 12);
+        assert!(bucket.keys().len() <= 48);
+    });
+}
+
+#[test]
+fn the_last_eight_versions_of_a_cluster_stay() {
+    block_on_test(async {
+        let storage = in_memory(&MemoryStore::default(), "").await;
+        let mut series = Series::new(Subject::Cluster { cluster: "a".into(), generation: 1 });
+        for number in 1..=70i64 {
+            let version = Stored { generation: 1, written_at_ms: number, content: Bytes::new() };
+            series.write(&storage, version).await.unwrap();
+            for wanted in (number - 7).max(1)..=number {
+                let found = newest(&storage, &series.objects(), wanted + 1, &mut Vec::new()).await.unwrap();
+                assert_eq!(found.map(|it| it.written_at_ms), Some(wanted), "after version {number}");
+            }
+        }
     });
 }
