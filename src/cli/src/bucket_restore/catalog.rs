@@ -32,7 +32,7 @@ pub(super) async fn read(
         }
         None => {}
     }
-    Ok(Content { cluster, notes: reader.notes, ..content })
+    Ok(Content { cluster, is_catalog_chosen: before_ms < i64::MAX, notes: reader.notes, ..content })
 }
 
 /// Takes the named one out of `clusters`, or else the newest if all are restores of one another.

@@ -1,7 +1,7 @@
 //! Reads what each restored log needs besides its manifests. A damaged object costs only its own segment.
 
 use super::bucket::{Requests, TopicSegments};
-use super::partition::{LastIndexes, RemoteLog, last_segment};
+use super::partition::{CatalogStart, LastIndexes, RemoteLog, last_segment};
 use super::plan::Plan;
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
 use corelog_log::format::snapshot;
@@ -28,6 +28,7 @@ impl Plan {
         storage: &RemoteStorage,
         chosen: BTreeMap<String, TopicSegments>,
         catalog: &BrokerCatalog,
+        is_catalog_chosen: bool,
     ) -> Result<(), String> {
         let partitions: Vec<_> = chosen.into_values().flat_map(BTreeMap::into_values).collect();
         let last: Vec<_> = partitions.iter().filter_map(|all| Some(last_segment(all)?.segment.clone())).collect();
@@ -40,7 +41,8 @@ impl Plan {
             };
             let (starts, index) =
                 (catalog.log_starts.get(&last.partition.topic_id.to_string()), last.partition.partition);
-            let log_start = Offset(starts.and_then(|starts| starts.get(&index)).copied().unwrap_or(0));
+            let offset = Offset(starts.and_then(|starts| starts.get(&index)).copied().unwrap_or(0));
+            let log_start = CatalogStart { offset, is_chosen: is_catalog_chosen };
             let indexes = history.and_then(|history| LastIndexes::decode(&history, &snapshot?));
             let log = self.build_log(storage, segments, indexes, log_start).await.map_err(|error| error.to_string())?;
             self.note_lost_transactions(storage, &log).await.map_err(|error| error.to_string())?;
@@ -66,7 +68,7 @@ impl Plan {
         storage: &RemoteStorage,
         mut segments: Vec<SegmentMetadata>,
         mut indexes: Result<LastIndexes, StorageError>,
-        log_start: Offset,
+        log_start: CatalogStart,
     ) -> Result<RemoteLog, StorageError> {
         let mut damaged = Vec::new();
         loop {

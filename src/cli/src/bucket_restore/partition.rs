@@ -18,6 +18,8 @@ pub(super) struct RemoteLog {
     pub holes: Vec<Range<Offset>>,
     /// Segments of another history before a missing one. The new cluster does not learn of them, so it does not delete them.
     pub segments_before_gap: usize,
+    /// Segments before the log start offset, which the new cluster does not learn of either. They may have been put back.
+    pub segments_before_start: usize,
     pub epochs: Epochs,
     /// The highest epoch in any segment.
     pub epoch_max: LeaderEpoch,
@@ -25,6 +27,14 @@ pub(super) struct RemoteLog {
     pub producer_id_max: i64,
     /// Their markers were never uploaded, so their outcome is unknown. Each has its coordinator epoch.
     pub open_transactions: Vec<(ProducerId, ProducerEpoch, i32)>,
+}
+
+/// A partition's log start offset in the catalog.
+#[derive(Clone, Copy)]
+pub(super) struct CatalogStart {
+    pub offset: Offset,
+    /// The operator has chosen this catalog by its time, so later deletions do not count.
+    pub is_chosen: bool,
 }
 
 /// The segment with which the log ends. After an unclean election that is not the one with the highest offset.
@@ -56,15 +66,20 @@ impl LastIndexes {
 impl RemoteLog {
     /// A log without records whose next offset is `start`.
     pub fn empty(start: Offset, epoch_max: LeaderEpoch) -> Self {
-        Self { start, end: start, epoch_max, ..Self::new(Vec::new(), None, &[], start) }
+        Self {
+            start,
+            end: start,
+            epoch_max,
+            ..Self::new(Vec::new(), None, &[], CatalogStart { offset: start, is_chosen: false })
+        }
     }
 
-    /// `indexes` are those of the [`last_segment`], and `damaged` the segments after it. `log_start` is from the catalog.
+    /// `indexes` are those of the [`last_segment`], and `damaged` the segments after it.
     pub fn new(
         mut segments: Vec<SegmentMetadata>,
         indexes: Option<LastIndexes>,
         damaged: &[SegmentMetadata],
-        log_start: Offset,
+        CatalogStart { offset: log_start, is_chosen: is_start_chosen }: CatalogStart,
     ) -> Self {
         let LastIndexes { mut epochs, producer_snapshot } = indexes.unwrap_or_else(|| LastIndexes {
             epochs: Epochs::default(),
@@ -76,22 +91,30 @@ impl RemoteLog {
         let end = end_of(damaged).map_or(intact_end, |end| end.max(intact_end)).max(log_start);
         epochs.truncate_from_end(intact_end);
         // The history begins at the log start of its time, and the catalog may be older or newer.
-        let log_start = log_start.max(epochs.entries().first().map_or(Offset::ZERO, |first| first.start));
+        let trimmed = epochs.entries().first().filter(|_| !is_start_chosen).map(|first| first.start);
+        let log_start = log_start.max(trimmed.unwrap_or_default());
 
         segments.sort_by_key(|segment| (segment.segment.start_offset, segment.end_offset, segment.segment.id));
         let (covered_from, holes) = close_holes(&mut segments, &epochs, log_start..end);
-        let (start, count) = (covered_from.max(log_start).min(end), segments.len());
-        segments.retain(|segment| segment.end_offset >= covered_from || segment.end_offset < log_start);
+        let start = covered_from.max(log_start).min(end);
+        let segments_before_start = segments.iter().filter(|segment| segment.end_offset < log_start).count();
+        // Their epochs must not be used again either.
+        let left_out = Vec::from_iter(segments.extract_if(.., |it| it.end_offset < covered_from.max(log_start)));
         epochs.truncate_from_start(start);
         let producers = snapshot::entries(&producer_snapshot).unwrap_or_default();
         let open = producers.iter().filter(|(_, producer)| producer.txn_first_offset.is_some());
-        let all_epochs =
-            segments.iter().chain(damaged).flat_map(|segment| &segment.leader_epochs).map(|(epoch, _)| *epoch);
+        let all_epochs = segments
+            .iter()
+            .chain(damaged)
+            .chain(&left_out)
+            .flat_map(|segment| &segment.leader_epochs)
+            .map(|(epoch, _)| *epoch);
         Self {
             start,
             end,
             holes,
-            segments_before_gap: count - segments.len(),
+            segments_before_gap: left_out.len() - segments_before_start,
+            segments_before_start,
             epoch_max: all_epochs.chain(epochs.latest().map(|latest| latest.epoch)).max().unwrap_or_default(),
             producer_id_max: producers.iter().map(|(id, _)| id.0).max().unwrap_or(0),
             open_transactions: open
@@ -157,7 +180,7 @@ mod tests {
     fn log(segments: &[(i64, i64, i32)], damaged: &[SegmentMetadata], history: &str, log_start: i64) -> RemoteLog {
         let segments = segments.iter().map(|(start, end, epoch)| segment(*start, *end, *epoch)).collect();
         let indexes = LastIndexes::decode(history.as_bytes(), &snapshot::encode(&Default::default())).unwrap();
-        RemoteLog::new(segments, Some(indexes), damaged, Offset(log_start))
+        RemoteLog::new(segments, Some(indexes), damaged, CatalogStart { offset: Offset(log_start), is_chosen: false })
     }
 
     fn restored(segments: &[(i64, i64, i32)], history: &str, log_start: i64) -> (i64, i64, usize) {

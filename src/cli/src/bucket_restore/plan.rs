@@ -104,7 +104,7 @@ impl Plan {
         }
         let adopts_unlisted = include_unlisted || plan.source.is_none();
         let chosen = plan.choose_topics(content.topics, |id| adopts_unlisted && !content.topics_of_others.contains(id));
-        plan.add_logs(storage, chosen, &content.brokers).await?;
+        plan.add_logs(storage, chosen, &content.brokers, content.is_catalog_chosen).await?;
         plan.note_incomplete(&content.incomplete);
         plan.add_groups(content.brokers);
         plan.add_internal_topics(config);

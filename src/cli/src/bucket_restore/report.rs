@@ -39,6 +39,9 @@ pub(super) fn describe(plan: &Plan, now: TimestampMs) -> String {
             if log.segments_before_gap > 0 {
                 line += &format!("; {} older segment(s) left out, because one is missing", log.segments_before_gap);
             }
+            if let kept @ 1.. = log.segments_before_start {
+                line += &format!("; {kept} segment(s) before its start stay in the bucket, for --catalog-before");
+            }
             let expired = log.segments.iter().take_while(|segment| segment.max_timestamp.0 < kept_from).count();
             if expired > 0 {
                 line += &format!(
