@@ -1,7 +1,10 @@
 //! What tiered storage asks of a partition.
 
 use super::Partition;
-use corelog_base::{Instant, LeaderEpoch, Offset};
+use corelog_base::{Instant, LeaderEpoch, Now, Offset};
+use corelog_log::{AppendOrigin, Verification};
+use corelog_record::BatchBuilder;
+use corelog_record::control::EndTxnMarker;
 use corelog_remote_log::LogEnd;
 
 impl Partition {
@@ -35,6 +38,24 @@ impl Partition {
         self.counts.skip_to(self.end_offset());
         self.stored();
         self.watches.fire();
+    }
+
+    /// On a leader that has just resumed without local records. Only ended transactions are uploaded, so the marker of one
+    /// that is open here is lost, and its producer's next commit would cover it. Returns how many were aborted.
+    pub fn abort_transactions_without_marker(&self, now: Now) -> usize {
+        let mut state = self.state.borrow_mut();
+        let (epoch, is_leader, log) = (state.leader_epoch(), state.isr().is_some(), &mut state.log);
+        if !is_leader || log.local_start_offset() < log.end_offset() {
+            return 0;
+        }
+        let open = log.producers().iter().filter(|(_, entry)| entry.txn_first_offset.is_some());
+        let markers = Vec::from_iter(open.map(|(id, entry)| {
+            let marker = EndTxnMarker { commit: false, coordinator_epoch: entry.coordinator_epoch.max(0) };
+            BatchBuilder::marker(id, entry.epoch, marker, now.wall).build()
+        }));
+        // Also below the minimum ISR, so that no record comes first.
+        let append = |marker| log.append_verified(marker, AppendOrigin::Coordinator, Verification::Off, epoch, now);
+        markers.into_iter().map(append).filter(Result::is_ok).count()
     }
 
     pub fn log_end(&self) -> LogEnd {

@@ -106,6 +106,11 @@ async fn attempt(shard: &Rc<Shard>, id: TopicIdPartition, is_overdue: bool) -> R
     }
     let Some(partition) = until_waiting_in(shard, id, epoch).await else { return Ok(()) };
     partition.resume(shard.now().mono);
+    if let aborted @ 1.. = partition.abort_transactions_without_marker(shard.now()) {
+        let name = &partition.name;
+        tracing::warn!(topic = %name.topic, partition = %name, "aborted {aborted} transaction(s) whose marker was not uploaded");
+        shard.maintenance.flusher.mark_dirty(&partition);
+    }
     if partition.raise_start_offset(point.log_start.min(partition.local_start_offset())) {
         shard.maintenance.checkpoints.schedule(shard, &partition);
     }
