@@ -86,6 +86,7 @@ impl Manager {
         logs.copy_quota.charge(upload.source.size.into(), rate());
 
         self.metadata.require_owner(self.metadata.check_interval()).await?;
+        self.check_history_once(&upload).await?;
         let disk = upload.disk.clone();
         let read = runtime::Disk::of(&upload.source.dir).run(move || (upload.source.read(), upload));
         let (files, upload) = unless_hung(&disk, read).await.ok_or(DISK_IS_HUNG)?;
@@ -115,6 +116,17 @@ impl Manager {
             counts.copied_bytes += if outcome == Ok(true) { size } else { 0 };
         });
         outcome
+    }
+
+    /// Before an only replica's first upload. Any other has been compared with its peers.
+    async fn check_history_once(&self, Upload { id, topic, .. }: &Upload) -> Result<(), String> {
+        let is_only =
+            self.metadata.shard.with_image(|image| image.partition(id).is_some_and(|it| it.replicas.len() == 1));
+        if is_only && !self.compared.borrow().contains(id) {
+            self.metadata.check_history(*id, topic).await?;
+            self.compared.borrow_mut().insert(*id);
+        }
+        Ok(())
     }
 
     async fn delete_failed_uploads(&self, id: TopicIdPartition, from: Offset) -> Result<(), String> {

@@ -65,6 +65,8 @@ pub(super) struct Manager {
     pub purges: Purges,
     /// The ids of the segments that this broker is uploading.
     pub uploading: RefCell<BTreeSet<Uuid>>,
+    /// The only replicas that agree with the store.
+    pub compared: RefCell<BTreeSet<TopicIdPartition>>,
     config: RemoteLogConfig,
     /// Uploads and deletions have separate queues, so that a quota or a slow store on one does not delay the other.
     copies: Queue,
@@ -91,6 +93,7 @@ pub fn start_manager(shard: &Rc<Shard>) {
         metadata,
         purges,
         uploading,
+        compared: RefCell::default(),
         config,
         copies,
         deletions,
@@ -140,6 +143,7 @@ impl Manager {
         let scanned = self.scan_cores().await;
         let mut due: BTreeSet<_> = scanned.with_uploads.iter().map(|id| (*id, Work::Copy)).collect();
         due.extend(scanned.with_deletions.iter().map(|id| (*id, Work::Expire)));
+        self.compared.borrow_mut().retain(|id| scanned.sizes.contains_key(&id.topic_id));
         self.metadata.logs.status.set_sizes(&scanned.sizes);
         let purges = self.purges.due(&self.metadata, is_caught_up).await.into_iter();
         due.extend(purges.filter(|id| !self.active.borrow().contains(&(*id, Work::Copy))).map(|id| (id, Work::Purge)));

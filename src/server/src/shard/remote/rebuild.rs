@@ -1,6 +1,7 @@
 //! Records the segments that are in the store and missing from `__remote_log_metadata`, by their manifests.
 
 use super::metadata::Metadata;
+use super::on_owner;
 use corelog_base::local::join_all;
 use corelog_base::{Instant, Offset, TopicIdPartition};
 use corelog_remote_log::{LogEnd, SegmentState, encode_segment, encode_update};
@@ -8,6 +9,7 @@ use corelog_remote_storage::{ErrorKind, ListedSegment, RemoteSegment, SegmentMet
 use corelog_ring::clock;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,6 +94,38 @@ impl Metadata {
             tracing::warn!(%topic, partition = %name, "recorded {recorded} remote segments again from their manifests");
         }
         Ok(listed)
+    }
+
+    /// Fails if the store has unknown segments that are not of this log, as after a start from a snapshot of the disk.
+    pub(super) async fn check_history(&self, id: TopicIdPartition, topic: &str) -> Result<(), String> {
+        let stored = match self.logs.storage.list_segments(topic, id).await {
+            // The credentials need not allow a listing.
+            Err(error) if error.kind == ErrorKind::Misconfigured => Vec::new(),
+            listed => listed.map_err(|error| error.to_string())?,
+        };
+        let log_start = on_owner(&self.shard, id, |_, partition| ready(partition.start_offset())).await;
+        let is_unknown = |it: &ListedSegment| {
+            it.is_complete && Some(it.segment.start_offset) >= log_start && self.state_of(&it.segment).is_none()
+        };
+        let unknown = Vec::from_iter(stored.into_iter().filter(is_unknown).map(|it| it.segment));
+        for segments in unknown.chunks(MANIFESTS_AT_ONCE) {
+            let ends = Vec::from_iter(self.read_unknown(segments).await?.iter().map(LogEnd::of_manifest));
+            let find_other = on_owner(&self.shard, id, move |_, partition| {
+                ready(partition.with_log(|log| {
+                    let differs =
+                        |end: &LogEnd| log.epoch_at(end.offset.plus(-1)).is_some_and(|it| Some(it) != end.epoch);
+                    ends.into_iter().find(|end| end.offset > log.end_offset() || differs(end))
+                }))
+            });
+            if let Some(end) = find_other.await.flatten() {
+                return Err(format!(
+                    "the object store has other records before offset {} than this log, which may be from a snapshot of the \
+                     disk. Both are kept until you choose: see docs/operate/TIERED_DISASTERS.md",
+                    end.offset
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// A manifest is written last, so it also finishes an upload of which only the start is on record.

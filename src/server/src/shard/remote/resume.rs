@@ -10,6 +10,7 @@ use corelog_base::{LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use corelog_log::Truncation;
 use corelog_log::format::snapshot;
 use corelog_log::tiered::RemotePrefix;
+use corelog_metadata::recovery::is_inherited;
 use corelog_remote_log::{LogEnd, Segment, SegmentState};
 use corelog_remote_storage::ownership::{NotOwner, Standing};
 use corelog_remote_storage::{ErrorKind, RemoteSegment};
@@ -121,9 +122,18 @@ impl Metadata {
         });
         let last = last_known.into_iter().chain(last_unknown).max_by_key(|(end, _)| *end);
         let uploaded_epoch = last.as_ref().and_then(|(end, _)| end.epoch);
-        // A copy writes in a far later epoch, which does not make its history the true one.
-        let is_behind =
-            |end: LogEnd| request.end.is_behind(end) || (request.is_restored && request.end.offset < end.offset);
+        // A copy writes in a far later epoch, which does not make its history the true one. Its segments stay in the store.
+        let is_of_copy = |end: LogEnd| request.end.epoch.zip(end.epoch).is_some_and(|(own, it)| is_inherited(own, it));
+        let is_behind = |end: LogEnd| match request.is_restored {
+            true => request.end.offset < end.offset || (request.end.is_behind(end) && !is_of_copy(end)),
+            false => request.end.is_behind(end),
+        };
+        if let Some((end, segment)) = last.as_ref().filter(|(end, _)| request.end.is_behind(*end) && !is_behind(*end)) {
+            tracing::warn!(
+                topic = %request.topic, partition = %format_args!("{}-{}", request.topic, id.partition),
+                "another copy of the cluster has uploaded up to offset {} in {segment}; serving this broker's longer log", end.offset
+            );
+        }
         let truncation = match last {
             Some((end, segment)) if is_behind(end) => {
                 Some(Truncation::StartAfter(Box::new(self.prefix(request, &segment, log_start..end.offset).await?)))
