@@ -88,6 +88,11 @@ impl Ownership {
         self.state().last.as_ref().is_some_and(|last| matches!(last.result, Ok(Standing::ReadOnly(_))))
     }
 
+    /// Whether it was restored without the ownership, as of the last check.
+    pub(super) fn is_copy(&self) -> bool {
+        self.state().last.as_ref().is_some_and(|last| last.result == Ok(Standing::ReadOnly(NotOwner::Copy)))
+    }
+
     pub(super) fn error(&self) -> Option<String> {
         let state = self.state();
         match &state.last.as_ref()?.result {

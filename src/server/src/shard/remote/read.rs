@@ -11,7 +11,7 @@ use bytes::Bytes;
 use corelog_base::local::{Sender, oneshot};
 use corelog_base::{ErrorCode, Offset, TopicIdPartition};
 use corelog_cluster::peer::before;
-use corelog_remote_storage::{ErrorKind, READ_AHEAD_SEGMENTS, ReadRequest};
+use corelog_remote_storage::{ErrorKind, ListedSegment, READ_AHEAD_SEGMENTS, ReadRequest, catalog};
 use corelog_ring::{clock, runtime};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -212,10 +212,14 @@ impl Read {
         loop {
             offset = skip_gap(&self.shard, &self.logs, self.key.id, offset)?;
             let Some(request) = self.request(offset)? else { return Ok(Outcome::SkipTo(offset)) };
-            let (segment, end) = (request.segment.id, request.end_offset);
+            let (segment, topic, end) = (request.segment.id, request.segment.topic.clone(), request.end_offset);
             let batches = match self.logs.storage.read_batches(request).await {
                 Err(error) if error.kind == ErrorKind::Busy => {
                     runtime::sleep(BUSY_PAUSE).await;
+                    continue;
+                }
+                Err(error) if error.kind == ErrorKind::NotFound && self.has_owner_deleted(&topic, offset).await => {
+                    offset = end;
                     continue;
                 }
                 read => read.inspect_err(|error| self.logs.unreadable.note(segment, error))?,
@@ -234,6 +238,15 @@ impl Read {
                 aborted,
             ));
         }
+    }
+
+    /// On a read-only copy: whether the owner's retention has passed `offset`. A store without a catalog may be the wrong one.
+    async fn has_owner_deleted(&self, topic: &str, offset: Offset) -> bool {
+        let storage = &self.logs.storage;
+        let starts_later = |listed: Vec<ListedSegment>| listed.iter().all(|it| it.segment.start_offset > offset);
+        self.logs.ownership.is_copy()
+            && storage.list_segments(topic, self.key.id).await.is_ok_and(starts_later)
+            && catalog::list(storage).await.is_ok_and(|series| !series.is_empty())
     }
 
     /// `None` where `offset` is not to be read from the remote tier.
