@@ -54,6 +54,14 @@ pub(crate) fn open_store(config: &Config) -> Result<RemoteStorage, String> {
     started.map_err(|error| error.to_string())
 }
 
+/// A warning if segments of the cluster may be encrypted with key pairs that are not configured.
+pub(crate) async fn warn_of_missing_keys(storage: &RemoteStorage, cluster_id: &str) -> Option<String> {
+    let missing = ownership::missing_keys(storage, cluster_id).await.ok().filter(|ids| !ids.is_empty())?;
+    Some(format!(
+        "The key pairs {missing:?} are not configured, so segments that were encrypted with them cannot be read."
+    ))
+}
+
 /// A node that has just been restored, and is marked as a copy.
 pub(crate) struct Restored<'a> {
     pub config: &'a Config,

@@ -6,6 +6,7 @@
 mod create;
 mod manifest;
 mod restore;
+mod store;
 mod verify;
 
 pub use create::create;

@@ -1,6 +1,7 @@
 //! `corelog restore`. It never hard-links, so nothing that runs on the result can change the backup.
 
 use super::manifest::Manifest;
+use super::store::compare_with_store;
 use super::{cannot, log_dir_in, require_empty, verify};
 use crate::arguments::NodeArguments;
 use crate::remote_ownership::{OwnershipArguments, Restored, mark_as_copy, open_store, source_of_copy};
@@ -51,6 +52,8 @@ pub fn restore(
     if !arguments.no_verify && verify(backup, out)?.findings > 0 {
         return Err("The backup is damaged; nothing was restored. --no-verify restores what there is".into());
     }
+    let notes = compare_with_store(config, backup, arguments.ownership)?;
+    notes.iter().for_each(|note| _ = writeln!(out, "{note}"));
     let lock = |dir: &Path| fs::create_dir_all(dir).and_then(|()| DirLock::acquire(dir)).map_err(cannot("create", dir));
     let locks = dirs.iter().map(|dir| lock(dir)).collect::<Result<Vec<_>, _>>()?;
     let tells_of_tiering = |path: &String| path == remote_owner::FILE || path.starts_with(REMOTE_LOG_METADATA_TOPIC);

@@ -11,7 +11,7 @@ mod plan;
 mod report;
 mod write;
 
-use crate::remote_ownership::{OwnershipArguments, Restored, mark_as_behind};
+use crate::remote_ownership::{OwnershipArguments, Restored, mark_as_behind, warn_of_missing_keys};
 use clap::Args;
 use corelog_config::{Config, Role};
 use corelog_metadata::recovery::HOLD_ADVICE;
@@ -75,6 +75,12 @@ pub async fn restore(
     let mut content =
         bucket::read(&storage, arguments.source_cluster.as_deref(), arguments.catalog_before.unwrap_or(i64::MAX))
             .await?;
+    if let Some(cluster) = &content.cluster
+        && let Some(warning) = warn_of_missing_keys(&storage, &cluster.content.cluster_id).await
+    {
+        // Before the plan, which fails at a last segment with such a key.
+        let _ = writeln!(progress, "{warning}");
+    }
     let segment_ids = std::mem::take(&mut content.segment_ids);
     let mut plan = Plan::new(&storage, content, config, brokers, arguments.include_unlisted).await?;
     plan.is_read_only = ownership.read_only;

@@ -1,6 +1,7 @@
 //! Tries the object store of tiered storage, and asks a running broker how it fares with it.
 
 use super::Report;
+use crate::remote_ownership::warn_of_missing_keys;
 use corelog_config::{Config, Role};
 use corelog_log_dirs::read_meta;
 use corelog_log_dirs::remote_owner::OwnerFile;
@@ -64,6 +65,9 @@ fn examine_rules(report: &mut Report, storage: &RemoteStorage) {
 /// A node that is not formatted, or a store that does not answer, has its finding elsewhere.
 fn examine_owner(report: &mut Report, config: &Config, storage: &RemoteStorage) {
     let Ok(meta) = read_meta(&config.metadata_log_dir) else { return };
+    if let Some(warning) = block_on(warn_of_missing_keys(storage, &meta.cluster_id)) {
+        report.note(AREA, "encryption", &warning, "keep a key pair until its segments have expired");
+    }
     let generation = config.log_dirs.iter().filter_map(|dir| Some(OwnerFile::read(dir).ok()??.generation)).max();
     let (now, fits) = match block_on(ownership::examine(storage, &meta.cluster_id, generation)) {
         Ok(Standing::Owner { generation }) => (format!("this cluster, in generation {generation}"), true),

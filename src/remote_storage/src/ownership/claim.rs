@@ -108,6 +108,12 @@ pub async fn examine(storage: &RemoteStorage, cluster_id: &str, generation: Opti
     })
 }
 
+/// The ids of the key pairs that the cluster has used, and that this configuration lacks.
+pub async fn missing_keys(storage: &RemoteStorage, cluster_id: &str) -> Result<Vec<String>> {
+    let used = read(storage, &object(cluster_id)).await?.into_iter().flat_map(|(owner, _)| owner.keys.into_keys());
+    Ok(used.filter(|id| !storage.key_fingerprints().contains_key(id)).collect())
+}
+
 fn standing(owner: Option<Owner>, claim: Claim<'_>, keys: &BTreeMap<String, String>) -> Standing {
     let Some(owner) = owner else { return Standing::Unclaimed };
     judge(&owner, claim, keys).map_or_else(Standing::ReadOnly, |()| Standing::Owner { generation: owner.generation })

@@ -9,7 +9,7 @@
 mod claim;
 mod takeover;
 
-pub use claim::{Claim, NotOwner, Standing, check, end_incarnation, examine};
+pub use claim::{Claim, NotOwner, Standing, check, end_incarnation, examine, missing_keys};
 pub use takeover::{Takeover, take};
 
 use crate::catalog::{self, escaped};

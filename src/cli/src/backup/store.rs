@@ -1,0 +1,49 @@
+//! Compares a backup with the object store before it is restored.
+
+use super::log_dir_in;
+use crate::remote_ownership::{OwnershipArguments, open_store, warn_of_missing_keys};
+use corelog_config::{Config, Role};
+use corelog_log_dirs::remote_owner::OwnerFile;
+use corelog_log_dirs::{all_dirs, read_meta};
+use corelog_metadata::store::peek;
+use corelog_remote_storage::ownership::{self, READ_ONLY, Standing};
+use corelog_remote_storage::{RemoteStorage, block_on};
+use std::path::Path;
+
+/// Returns notes for the operator. A store that does not answer is reported when the restore tries to own it.
+pub(super) fn compare_with_store(
+    config: &Config,
+    backup: &Path,
+    arguments: OwnershipArguments,
+) -> Result<Vec<String>, String> {
+    if config.remote_log.is_none() || config.role == Role::Controller {
+        return Ok(Vec::new());
+    }
+    let (Ok(storage), Ok(meta)) = (open_store(config), read_meta(&log_dir_in(backup, 0))) else {
+        return Ok(Vec::new());
+    };
+    let Ok(topics) = block_on(storage.list_topics()) else { return Ok(Vec::new()) };
+    let image = peek(&log_dir_in(backup, 0)).ok().flatten();
+    let is_known = |id| image.as_ref().is_none_or(|log| log.image().topic_by_id(id).is_some());
+    let (known, unknown): (Vec<_>, Vec<_>) = topics.iter().partition(|(_, id)| is_known(id));
+    if known.is_empty() && !arguments.read_only && has_owned_another_store(config, backup, &storage, &meta.cluster_id) {
+        return Err(format!(
+            "{} has neither segments nor the owner of this cluster; nothing was restored. Check the URL and its prefix. If the \
+             old store is lost, restore with --read-only and run corelog storage take-ownership",
+            storage.location()
+        ));
+    }
+    let mut notes = Vec::from_iter(unknown.iter().map(|(name, id)| {
+        format!(
+            "The object store also has {name} with id {id}, which the backup lacks. corelog restore --from reads it."
+        )
+    }));
+    notes.extend(block_on(warn_of_missing_keys(&storage, &meta.cluster_id)));
+    Ok(notes)
+}
+
+fn has_owned_another_store(config: &Config, backup: &Path, storage: &RemoteStorage, cluster_id: &str) -> bool {
+    let mut files = (0..all_dirs(config).len()).filter_map(|index| OwnerFile::read(&log_dir_in(backup, index)).ok()?);
+    files.any(|file| file.generation != READ_ONLY)
+        && block_on(ownership::examine(storage, cluster_id, None)) == Ok(Standing::Unclaimed)
+}
