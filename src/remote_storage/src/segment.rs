@@ -60,6 +60,11 @@ pub enum IndexType {
     Transaction,
 }
 
+impl IndexType {
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Offset, Self::Timestamp, Self::ProducerSnapshot, Self::LeaderEpoch, Self::Transaction];
+}
+
 /// A segment that has at least one object in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedSegment {
