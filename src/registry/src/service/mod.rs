@@ -1,6 +1,7 @@
 //! The registry of one broker. It lives on the first core, and parses and searches on the blocking pool.
 
 mod follower;
+mod reload;
 mod topic;
 mod validation;
 mod writer;
@@ -110,6 +111,7 @@ impl Registry {
             let running = follower.clone();
             // The task keeps the registry for as long as the node runs.
             runtime::spawn(async move { running.run(registry.config.listener.is_some()).await }).detach();
+            runtime::spawn(self.clone().reload_when_elected()).detach();
             follower
         })
     }

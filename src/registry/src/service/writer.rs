@@ -159,6 +159,9 @@ impl Registry {
             return Err(no_leader("was deleted"));
         }
         let (scope, end) = (change.authorized_scope(&image, caller)?, image.next_offset);
+        if self.reload_if_lost(&partition, end, deadline).await.map_err(Failure::Retriable)? {
+            return Err(no_leader("is being loaded"));
+        }
         let audit = |event, result: &str, details| caller.audit(event, ("SUBJECT", &scope), result, details);
         let decided = self.decide(image, caller, &scope, change).await;
         let audit_failure = |error: &Error| audit(Event::ChangeFailed, &error.code.to_string(), json!({}));
@@ -253,7 +256,7 @@ fn no_leader(state: &str) -> Failure {
 }
 
 /// As few batches as `max.message.bytes` allows.
-fn batches(records: &[Record], bytes_max: usize, now: TimestampMs) -> Result<Bytes> {
+pub(super) fn batches(records: &[Record], bytes_max: usize, now: TimestampMs) -> Result<Bytes> {
     let mut batches: Vec<BatchBuilder> = Vec::new();
     for Record { key, value } in records {
         let bytes = RECORD_OVERHEAD + key.len() + value.as_ref().map_or(0, Vec::len);
