@@ -19,7 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const LOGS_PER_TURN: usize = 128;
-const PROGRESS_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The wait for a directory is counted in checks, so that a pause of the whole process blames no disk.
+const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const PROGRESS_CHECKS_MAX: u32 = 4;
 
 /// A partition of which this node has a replica.
 pub(super) type Gained = (TopicIdPartition, TopicPartition, Arc<PartitionRegistration>);
@@ -111,12 +113,14 @@ impl DiskWait<'_> {
         if !goes_on_without_slow_disks(self.shard) {
             return Some(work.await);
         }
+        let mut idle_checks = 0;
         while !self.has_given_up && !dirs.of_partition(name).is_some_and(|dir| dir.health().is_hung()) {
             let progress = dirs.opened_or_deleted();
-            if let Some(done) = before(self.shard.now().mono.plus(PROGRESS_WAIT_MAX), work.as_mut()).await {
+            if let Some(done) = before(self.shard.now().mono.plus(PROGRESS_CHECK_INTERVAL), work.as_mut()).await {
                 return Some(done);
             }
-            self.has_given_up = dirs.opened_or_deleted() == progress;
+            idle_checks = if dirs.opened_or_deleted() == progress { idle_checks + 1 } else { 0 };
+            self.has_given_up = idle_checks >= PROGRESS_CHECKS_MAX;
         }
         futures_lite::future::poll_once(work).await
     }
