@@ -1,5 +1,6 @@
 //! An acknowledged record that is intact on any disk or in the store stays somewhere, until a user's order or the topic's policy
-//! removes it. Stray logs, future logs and journals count. No election and no damage to other records is an excuse.
+//! removes it. Stray logs, future logs and journals count. No damage to other records is an excuse, and an unclean
+//! election only on a full disk, if the topic allows it.
 
 use crate::cluster::Cluster;
 use crate::coverage::count;
@@ -11,6 +12,7 @@ use crate::workload::{TOPIC, backlog, exactly_once, keyed, offsets, table};
 use corelog::base::{BrokerId, TopicPartition};
 use corelog::log::format::checkpoint::OffsetCheckpoint;
 use corelog::log::journal::is_journal_file;
+use corelog::log::removal::removed_bytes;
 use corelog::record::BatchView;
 use corelog::ring::fs;
 use corelog::ring::sim::Machine;
@@ -85,7 +87,11 @@ pub fn checkpointed(node: &Node, file: &str, partition: usize) -> i64 {
 
 /// Who had each item at the last check.
 #[derive(Default)]
-pub struct Holders(BTreeMap<Item, Vec<BrokerId>>);
+pub struct Holders {
+    known: BTreeMap<Item, Vec<BrokerId>>,
+    /// Of stray logs that have made room on a full disk, after an unclean election that their topic allows.
+    given_up_bytes: u64,
+}
 
 /// What the clients were promised and nothing may remove yet, with its topic and partition.
 fn promised(cluster: &Cluster) -> Vec<(&'static str, usize, Item)> {
@@ -112,7 +118,10 @@ pub fn check(cluster: &Cluster) {
     let brokers = cluster.brokers();
     brokers.iter().for_each(check_moves);
     let read_all = |in_journal| Vec::from_iter(brokers.iter().map(|node| on_disk(node.machine, in_journal)));
-    let (segments, mut journals, Holders(known)) = (read_all(false), None, &mut *cluster.holders.borrow_mut());
+    let (segments, mut journals) = (read_all(false), None);
+    let Holders { known, given_up_bytes } = &mut *cluster.holders.borrow_mut();
+    let given_up = removed_bytes().find_map(|(reason, bytes)| (reason == "unclean_election").then_some(bytes));
+    let has_made_room = given_up.is_some_and(|bytes| std::mem::replace(given_up_bytes, bytes) < bytes);
     for (topic, partition, item) in promised(cluster) {
         let holders_in = |disks: &[BTreeSet<Item>]| {
             Vec::from_iter(brokers.iter().zip(disks).filter(|(_, disk)| disk.contains(&item)).map(|(node, _)| node.id))
@@ -127,6 +136,10 @@ pub fn check(cluster: &Cluster) {
             if holders.is_empty() {
                 let Some(last) = known.remove(&item) else { continue };
                 let is_destroyed = last.iter().any(|id| cluster.node(*id).losses.destroyed.borrow().contains(&item));
+                // Apache Kafka deletes these at the truncation.
+                if has_made_room && cluster.features.unclean_elections && !cluster.is_durable(topic, partition) {
+                    continue;
+                }
                 assert!(is_destroyed, "{topic}-{partition}: the last copy of the acknowledged {item:?} left {last:?}");
                 count("last copies destroyed by a fault");
                 continue;
