@@ -249,16 +249,35 @@ def test_a_quiet_partition_is_uploaded_by_the_clock_and_its_age_is_reported(make
     wait_for(lambda: topic.segment_starts(root) == [0] and health(node.broker)["remote_storage"]["copy_lag_ms"] == 0, "the upload")
 
 
-@pytest.mark.parametrize("suffix, kept_bytes", [("log", None), ("log", 100), ("indexes", None)])
-def test_a_segment_that_cannot_be_read_back_stays_on_the_disk(make_node, root, suffix, kept_bytes):
+DAMAGES = {
+    "missing": lambda file: file.unlink(),
+    "short": lambda file: os.truncate(file, 100),
+    "zeros": lambda file: file.write_bytes(bytes(file.stat().st_size)),
+}
+
+
+@pytest.mark.parametrize("suffix, damage", [("log", "missing"), ("log", "short"), ("log", "zeros"), ("indexes", "missing"), ("indexes", "zeros")])
+def test_a_segment_that_cannot_be_read_back_is_uploaded_again(make_node, root, suffix, damage):
     node = started(make_node())
     topic = Topic(node, "t").write(30)
     wait_for(lambda: topic.segment_starts(root) == [0, 10], "the uploads")
-    damaged = next(root.glob(f"t-*/0/{10:020}-*.{suffix}"))
-    os.truncate(damaged, kept_bytes) if kept_bytes else damaged.unlink()
+    DAMAGES[damage](next(root.glob(f"t-*/0/{10:020}-*.{suffix}")))
+    topic.wait_until_remote()
+    assert topic.segment_starts(root) == [0, 10, 10, 20]
+    node.broker.restart()
+    same_topic(topic, node).check_records()
+
+
+def test_a_segment_that_cannot_be_uploaded_again_stays_on_the_disk(make_node, root):
+    node = started(make_node())
+    topic = Topic(node, "t").write(30)
+    wait_for(lambda: topic.segment_starts(root) == [0, 10], "the uploads")
+    directory = next(root.glob("t-*/0"))
+    shutil.rmtree(directory)
+    directory.write_text("no directory")
     assert topic.configure(local_retention_ms=1) == 0
-    wait_for_error(node, "cannot read back")
-    topic.wait_for_offset(EARLIEST_LOCAL, 10)
+    wait_for_error(node, "cannot")
+    assert topic.list_offset(EARLIEST_LOCAL)["Offset"] == 0
     topic.check_records()
 
 

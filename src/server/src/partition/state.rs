@@ -44,6 +44,8 @@ pub struct State<A = Acks> {
     pub awaits_remote_tier: bool,
     /// The log may be from a backup, and has met neither a leader nor the remote tier since.
     pub is_restored: bool,
+    /// This replica has not led since it was opened, so its disk may be a snapshot.
+    pub is_unchecked: bool,
     /// This process has served DeleteRecords up to here.
     pub ordered_start: Offset,
     /// As the registration says.
@@ -72,6 +74,7 @@ impl<A> State<A> {
             has_gaps: self.has_gaps,
             awaits_remote_tier: self.awaits_remote_tier,
             is_restored: self.is_restored,
+            is_unchecked: self.is_unchecked,
             ordered_start: self.ordered_start,
             is_in_isr: self.is_in_isr,
             new_replica: self.new_replica,
@@ -100,6 +103,7 @@ impl State {
             has_gaps: false,
             awaits_remote_tier: false,
             is_restored: false,
+            is_unchecked: true,
             ordered_start: Offset::ZERO,
             is_in_isr: false,
             new_replica: None,
@@ -155,11 +159,15 @@ impl State {
 
     /// A replica from the ISR has all that was uploaded, unless its disk was replaced or restored.
     fn may_be_behind_remote_tier(&self, registration: &PartitionRegistration) -> bool {
-        let may_be_emptied = self.log.end_offset() == self.log.start_offset() && registration.leader_epoch.0 > 0;
-        let is_unclean = registration.recovery == LeaderRecoveryState::Recovering;
+        let may_be_snapshot = self.is_unchecked && registration.replicas.len() == 1 && registration.leader_epoch.0 > 0;
         self.log.config().tiered.is_some()
             && self.isr().is_none()
-            && (self.awaits_remote_tier || self.is_restored || may_be_emptied || is_unclean)
+            && (self.awaits_remote_tier || may_be_snapshot || self.has_sign_of_loss(registration))
+    }
+
+    pub fn has_sign_of_loss(&self, registration: &PartitionRegistration) -> bool {
+        let may_be_emptied = self.log.end_offset() == self.log.start_offset() && registration.leader_epoch.0 > 0;
+        self.is_restored || may_be_emptied || registration.recovery == LeaderRecoveryState::Recovering
     }
 
     /// The log has been compared with the remote tier.
@@ -174,6 +182,7 @@ impl State {
         if self.isr().is_none() {
             self.elected_at = now;
         }
+        self.is_unchecked = false;
         let end = self.log.end_offset();
         self.log.note_epoch(registration.leader_epoch, end);
         // After a restart in place the epoch has begun earlier.

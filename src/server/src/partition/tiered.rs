@@ -28,6 +28,19 @@ impl Partition {
         state.awaits_remote_tier.then(|| state.leader_epoch())
     }
 
+    /// True once for an only replica that waits after it was opened. No peer can tell whether its disk is a snapshot.
+    pub fn take_snapshot_check(&self) -> bool {
+        let mut state = self.state.borrow_mut();
+        let is_due = !state.is_restored && state.registration().is_some_and(|it| it.replicas.len() == 1);
+        std::mem::take(&mut state.is_unchecked) && is_due
+    }
+
+    /// Whether the log is restored, empty, or was elected uncleanly.
+    pub fn has_sign_of_loss(&self) -> bool {
+        let state = self.state.borrow();
+        state.registration().is_some_and(|registration| state.has_sign_of_loss(registration))
+    }
+
     pub fn is_truncating(&self) -> bool {
         self.state.borrow().truncating
     }

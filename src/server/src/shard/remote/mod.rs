@@ -28,7 +28,7 @@ pub use hold::{HeldLog, held_logs};
 pub use manager::start_manager;
 pub use offsets::search_both_tiers;
 pub use read::{ReadLimits, read_remote};
-pub(super) use resume::{ResumePoint, ResumeRequest, find_resume_point};
+pub(super) use resume::{ResumePoint, ResumeRequest, find_resume_point, is_behind_store};
 pub use status::{RemoteCounts, RemoteFacts, RemoteSizes, RemoteTopicFacts};
 pub(super) use verify::verify_before;
 

@@ -3,17 +3,19 @@
 use super::follower::read_prefix;
 use super::metadata::{Metadata, on_first_core};
 use super::verify::verify_before;
-use super::with_lineage;
+use super::{RemoteLogs, with_lineage};
 use crate::partition::Partition;
 use crate::shard::Shard;
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use corelog_log::Truncation;
 use corelog_log::format::snapshot;
+use corelog_log::removal::comparison::LogBatches;
 use corelog_log::tiered::RemotePrefix;
 use corelog_metadata::recovery::is_inherited;
+use corelog_record::BatchHeader;
 use corelog_remote_log::{LogEnd, Segment, SegmentState};
 use corelog_remote_storage::ownership::{NotOwner, Standing};
-use corelog_remote_storage::{ErrorKind, RemoteSegment};
+use corelog_remote_storage::{ErrorKind, ReadRequest, RemoteSegment};
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -75,9 +77,43 @@ pub(in crate::shard) async fn find_resume_point(
         verify_before(shard, id, end).await;
         let covers = with_lineage(shard, logs, id, |log, _| log.verified_end() >= log.end_offset());
         let is_listed = shard.partition(&id).is_some_and(|it| it.local_start_offset() >= prefix.log_start);
-        point.has_local_records = is_listed && covers.unwrap_or(false);
+        point.has_local_records =
+            is_listed && covers.unwrap_or(false) && has_last_batch(shard, logs, id).await != Some(false);
     }
     Ok(point)
+}
+
+/// Whether the store has the log's last batch; `None` for an empty log. Equal leader epochs do not prove that, because two
+/// starts from one snapshot have the same.
+async fn has_last_batch(shard: &Shard, logs: &RemoteLogs, id: TopicIdPartition) -> Option<bool> {
+    let partition = shard.partition(&id)?;
+    let (offset, dir) = (partition.end_offset().plus(-1), partition.with_log(|log| log.shared_dir()));
+    (offset >= partition.local_start_offset()).then_some(())?;
+    let segment =
+        with_lineage(shard, logs, id, |_, lineage| Some(lineage.segments.locate(lineage.find(offset)?.segment)));
+    let compare = async {
+        let local = partition.disk().run(move || LogBatches::open(&dir)?.next_from(offset)).await.ok()??;
+        let (segment, end_offset) = (segment.ok()??, offset.plus(1));
+        let request =
+            ReadRequest { segment, offset, max_bytes: 1, min_one_batch: true, end_offset, following: Vec::new() };
+        let stored = logs.storage.read_batches(request).await.ok()?.records;
+        Some(BatchHeader::of(&stored)?.crc() == local.crc)
+    };
+    Some(compare.await == Some(true))
+}
+
+/// Whether the last segment in the cluster's own store ends after the log. False if that cannot be told.
+pub(in crate::shard) async fn is_behind_store(shard: &Rc<Shard>, request: ResumeRequest) -> bool {
+    let Some(logs) = shard.shared.remote_logs.get() else { return false };
+    let compare = on_first_core(shard, logs, async move |metadata| {
+        let storage = &metadata.logs.storage;
+        let listed = storage.list_segments(&request.topic, request.id).await.map_err(|error| error.to_string())?;
+        let Some(last) = listed.into_iter().rfind(|it| it.is_complete) else { return Ok(false) };
+        let stored = storage.read_metadata(last.segment).await.map_err(|error| error.to_string())?;
+        let end = LogEnd::of_manifest(&stored);
+        Ok(request.end.offset < end.offset && request.end.is_behind(end) && metadata.is_own_store().await?)
+    });
+    compare.await == Ok(true)
 }
 
 impl Metadata {

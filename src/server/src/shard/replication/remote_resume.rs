@@ -4,10 +4,11 @@
 
 use super::truncation::start_truncation;
 use crate::partition::Partition;
-use crate::shard::remote::{ResumePoint, ResumeRequest, find_resume_point};
+use crate::shard::remote::{ResumePoint, ResumeRequest, find_resume_point, is_behind_store};
 use crate::shard::{ControllerChannel, Shard, change_metadata};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use corelog_cluster::controller::{Decision, RAISE_LEADER_EPOCH, raise_leader_epoch};
+use corelog_cluster::peer::before;
 use corelog_log::Truncation;
 use corelog_log::removal::{Cause, Disposal};
 use corelog_metadata::LeaderRecoveryState;
@@ -53,6 +54,7 @@ async fn work(shard: Rc<Shard>) {
     while !shard.is_stopping() {
         let Some((id, since)) = leaders.queue.borrow_mut().pop_front() else { break };
         let waited = shard.now().mono.since(since);
+        check_for_snapshot(&shard, id, since.plus(PATIENCE)).await;
         let error = attempt(&shard, id, waited >= PATIENCE).await.err();
         let name = waiting(&shard, id).map(|(partition, _)| partition.name.clone());
         let problem = name.as_ref().zip(error).filter(|_| waited >= PATIENCE).map(|(name, error)| {
@@ -78,6 +80,22 @@ fn waiting(shard: &Shard, id: TopicIdPartition) -> Option<(Rc<Partition>, Leader
 /// The partition, if it still waits in `epoch` with a settled log.
 fn waiting_in(shard: &Shard, id: TopicIdPartition, epoch: LeaderEpoch) -> Option<Rc<Partition>> {
     waiting(shard, id).filter(|(partition, now_in)| *now_in == epoch && !partition.is_truncating()).map(|it| it.0)
+}
+
+/// Treats a log that ends before the store's segments as restored. As in Kafka, a store that is down keeps no partition from
+/// its leader, so it leads at `deadline` in any case.
+async fn check_for_snapshot(shard: &Rc<Shard>, id: TopicIdPartition, deadline: Instant) {
+    let due = waiting(shard, id).filter(|(partition, _)| partition.take_snapshot_check());
+    let Some(request) = due.map(|(partition, _)| ResumeRequest::of(&partition, true, false)) else { return };
+    let is_behind =
+        shard.now().mono < deadline && before(deadline, is_behind_store(shard, request)).await == Some(true);
+    let Some((partition, _)) = waiting(shard, id) else { return };
+    if is_behind {
+        partition.set_restored();
+    } else if !partition.has_sign_of_loss() {
+        partition.resume(shard.now().mono);
+        shard.replication.note_elected(shard, &partition, false);
+    }
 }
 
 /// Gives up without an error when the partition changes meanwhile.

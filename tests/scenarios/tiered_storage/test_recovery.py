@@ -1,0 +1,392 @@
+"""What a recovery keeps (docs/operate/AFTER_A_RECOVERY.md)."""
+
+import json
+import shlex
+import shutil
+import time
+import urllib.request
+from datetime import UTC, datetime
+
+import pytest
+from harness import manual
+from harness.cluster import CORELOG as CORELOG_NODE
+from harness.cluster import wait_for
+from harness.object_store import Proxy
+from harness.observe import ADMIN
+from harness.paths import CORELOG, ROOT
+from harness.process import free_port, run
+from harness.tiered import EARLIEST, LATEST, QUICK, Topic, catalog, health, plugin_properties
+from kafka import KafkaConsumer, KafkaProducer, TopicPartition
+
+from scenarios.tiered_storage.test_object_stores import minio  # noqa: F401, a fixture
+from scenarios.tiered_storage.test_tiered_disasters import (  # noqa: F401: fixtures
+    as_doctor,
+    as_printed,
+    make_node,
+    properties_file,
+    root,
+    same_topic,
+    started,
+    wait_for_catalog,
+    wait_for_error,
+)
+
+pytestmark = pytest.mark.corelog
+PAGE = ROOT / "docs/operate/AFTER_A_RECOVERY.md"
+LOCAL = {"remote_storage_enable": "false"}
+
+
+def accept(label, broker):
+    [text] = manual.blocks(PAGE, f"sh {label}")
+    replaced = {"corelog": CORELOG, "kafka1:9092": broker.address}
+    return run([replaced.get(word, word) for word in shlex.split(text)], check=False)
+
+
+def back_up(node, to):
+    run([CORELOG, "backup", "-c", properties_file(node), to])
+    return to
+
+
+def restore(node, backup, *flags):
+    node.broker.kill()
+    shutil.rmtree(node.broker.data, ignore_errors=True)
+    return run([CORELOG, "restore", "-c", properties_file(node), backup, *flags], check=False, timeout=90)
+
+
+def delete_records(topic, offset):
+    partitions = [{"Name": topic.name, "Partitions": [{"PartitionIndex": 0, "Offset": offset}]}]
+    assert topic.cluster.ask(21, 2, topic.leader(), Topics=partitions, TimeoutMs=30000)["Topics"][0]["Partitions"][0]["ErrorCode"] == 0
+
+
+def let_retention_run(node, name, **configs):
+    """A topic that is younger than the recovery expires as ever."""
+    Topic(node, name, retention_ms=1, **configs).write(20).wait_for_offset(EARLIEST, 20)
+
+
+def new_producer_id(node):
+    ask = lambda: node.ask(22, 1, TransactionalId=None, TransactionTimeoutMs=1000)
+    return wait_for(lambda: (answer := ask())["ErrorCode"] == 0 and [answer["ProducerId"]], "a producer id")[0]
+
+
+@pytest.mark.parametrize("kind", ["local", "tiered", "bucket"])
+def test_retention_spares_recovered_records_until_they_are_accepted(make_node, root, tmp_path, kind):
+    node, configs = started(make_node()), LOCAL if kind == "local" else {}
+    topic = Topic(node, "t", **configs).write(40)
+    if kind != "local":
+        topic.wait_until_remote()
+        wait_for_catalog(root, b'"t"')
+    if kind == "bucket":
+        node.broker.kill()
+        output = as_printed("restore", node := make_node(), root)
+    else:
+        output = restore(node, back_up(node, tmp_path / "backup"), "--take-ownership").out
+    assert "corelog accept-recovery" in output
+    topic = same_topic(topic, started(node))
+    assert topic.configure(retention_ms=1) == 0
+    let_retention_run(node, "new", **configs)
+    topic.check_records()
+    delete_records(topic, 10)
+    first_segment = lambda: min(int(it.name[:20]) for it in (node.broker.data.glob("t-0/*.log") if kind == "local" else root.glob("t-*/0/*")))
+    wait_for(lambda: first_segment() == 10, "DeleteRecords takes effect")
+    node.broker.restart()
+    let_retention_run(node, "newer", **configs)
+    report = health(node.broker)
+    assert report["status"] == "ok" and (held := report["recovery_hold"]["bytes"]) > 3000
+    assert "retention spares" in "".join(as_doctor(node))
+    preview = accept("preview", node.broker).out
+    [[_, broker, size, offset]] = [line.split() for line in preview.splitlines() if line.startswith("t-0")]
+    assert (broker, offset) == ("1", "40") and 3000 < int(size) <= held and "Nothing was changed" in preview
+    topic.check_records(10)
+    assert "is accepted" in accept("accept", node.broker).out
+    topic.wait_for_offset(EARLIEST, 40)
+    assert "recovery_hold" not in health(node.broker) and "No recovery" in accept("accept", node.broker).out
+
+
+@pytest.mark.loop_mount
+def test_a_hold_does_not_fill_the_disk(make_disk, make_node, tmp_path):
+    node = started(make_node(log_dirs=(disk := make_disk(64)).path / "data"))
+    topic = Topic(node, "t", **LOCAL).write(40)
+    backup = back_up(node, tmp_path / "backup")
+    node.broker.kill()
+    shutil.rmtree(disk.path / "data")
+    run([CORELOG, "restore", "-c", properties_file(node), backup, "--take-ownership"])
+    topic = same_topic(topic, started(node))
+    assert topic.configure(retention_ms=1) == 0
+    let_retention_run(node, "new", **LOCAL)
+    topic.check_records()
+    (disk.path / "other").write_bytes(bytes(shutil.disk_usage(disk.path).free - (512 << 10)))
+    topic.wait_for_offset(EARLIEST, 40)
+    assert "the recovery is not accepted" in node.broker.log.read_text()
+
+
+def test_no_restore_of_a_backup_gives_a_producer_id_or_a_leader_epoch_again(make_node, tmp_path):
+    node = started(make_node())
+    topic = Topic(node, "t", **LOCAL).write(5)
+    backup, ids, epochs = back_up(node, tmp_path / "backup"), [], []
+    for _ in range(3):
+        ids.append(new_producer_id(node))
+        epochs.append(node.wait_for_state("t", lambda state: state.leader == 1, "a leader").leader_epoch)
+        assert restore(node, backup, "--take-ownership").code == 0
+        same_topic(topic, started(node))
+    assert ids == sorted(set(ids)) and min(epochs[1:]) >= epochs[0] + 100_000
+
+
+def test_a_restored_cluster_is_held_on_every_broker_and_a_restored_voter_holds_nothing(make_cluster):
+    cluster = make_cluster(CORELOG_NODE, CORELOG_NODE, controllers=[CORELOG_NODE] * 3, **QUICK).start()
+    on = lambda node, verb, *more: run([CORELOG, verb, "-c", node.directory / "server.properties", node.directory / "backup", *more])
+    topic = Topic(cluster, "t", [1, 2], min_insync_replicas=1, **LOCAL).write(20)
+    for node in reversed(cluster.nodes):
+        on(node, "backup")
+    voter = next(node for node in cluster.nodes if node not in cluster.brokers)
+    voter.stop()
+    shutil.rmtree(voter.data)
+    on(voter, "restore", "--cluster-node")
+    voter.start()
+    wait_for(lambda: not (voter.data / "corelog-restored-backup").exists(), "the voter has caught up", 60)
+    assert "No recovery" in accept("preview", cluster[1]).out
+    cluster.close()
+    for node in cluster.nodes:
+        shutil.rmtree(node.data)
+        on(node, "restore", "--cluster-node")
+    cluster.start().wait_for_isr("t")
+    assert topic.configure(retention_ms=1) == 0
+    Topic(cluster, "new", [2, 1], retention_ms=1, **LOCAL).write(20).wait_for_offset(EARLIEST, 20)
+    cluster[1].stop()
+    topic.check_records()
+    refusal = accept("accept", cluster[2])
+    assert refusal.code == 1 and "broker 1 is not running" in refusal.out
+    cluster[1].start()
+    cluster.wait_for_isr("t")
+    assert accept("accept", cluster[2]).code == 0
+    topic.wait_for_offset(EARLIEST, 20)
+
+
+def test_the_empty_broker_of_a_rehearsal_is_no_owner(make_cluster, root):
+    cluster = make_cluster(CORELOG_NODE, controllers=[CORELOG_NODE], **plugin_properties(root, 1), **ADMIN).start()
+    Topic(cluster, "t").write(10).wait_until_remote()
+    [controller] = [node for node in cluster.nodes if node not in cluster.brokers]
+    words = ["-c", controller.directory / "server.properties", controller.directory / "backup"]
+    run([CORELOG, "backup", *words])
+    cluster.close()
+    for node in cluster.nodes:
+        shutil.rmtree(node.data)
+    run([CORELOG, "restore", *words, "--cluster-node", "--read-only"])
+    wait_for_error(cluster.start()[1], "read-only copy")
+
+
+def test_a_backup_brings_back_a_deleted_topic_and_deleted_records(make_node, root, tmp_path):
+    node = started(make_node())
+    deleted, cut = Topic(node, "deleted").write(30), Topic(node, "cut").write(30)
+    wait_for(lambda: deleted.segment_starts(root) == cut.segment_starts(root) == [0, 10], "the uploads")
+    backup = back_up(node, tmp_path / "backup")
+    deleted.delete()
+    delete_records(cut, 30)
+    cut.write(10).wait_until_remote()
+    Topic(node, "newer").write(10).wait_until_remote()
+    wait_for(lambda: not deleted.objects(root) and cut.segment_starts(root) == [30], "the deletions")
+    assert "also has newer with id" in restore(node, backup, "--take-ownership").out
+    same_topic(deleted, started(node)).check_records()
+    wait_for(lambda: deleted.segment_starts(root)[:2] == [0, 10], "the segments are uploaded again", 60)
+    same_topic(cut, node)
+    let_retention_run(node, "new")
+    wait_for(lambda: "stray_logs" in health(node.broker), "the local records are kept")
+
+
+def test_a_backup_is_not_restored_onto_another_store(make_node, tmp_path):
+    node = started(make_node())
+    Topic(node, "t").write(10).wait_until_remote()
+    wait_for((node.broker.data / "corelog-remote-owner").exists, "the owner is recorded")
+    (other := tmp_path / "other").mkdir()
+    mistaken = make_node(**{"corelog.remote.url": other.as_uri()})
+    refusal = run([CORELOG, "restore", "-c", properties_file(mistaken), back_up(node, tmp_path / "backup")], check=False)
+    assert refusal.code == 1 and "Check the URL" in refusal.err and not list(other.iterdir())
+
+
+def test_objects_that_were_put_back_stay_and_an_earlier_catalog_serves_them(make_node, root, tmp_path):
+    node = started(make_node())
+    topic = Topic(node, "t").write(20).wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    written_at = max(int(it.split(b'"written_at_ms":')[1].split(b",")[0]) for it in catalog(root).values())
+    wait_for(lambda: time.time() * 1000 > written_at + 1, "the clock has moved on")
+    good = datetime.now(UTC).isoformat(timespec="milliseconds")
+    directory = next(root.glob("t-*/0"))
+    shutil.copytree(directory, tmp_path / "versions")
+    delete_records(topic, 20)
+    topic.write(10).wait_until_remote()
+    wait_for(lambda: topic.segment_starts(root) == [20], "the deletions")
+    node.broker.kill()
+    shutil.copytree(tmp_path / "versions", directory, dirs_exist_ok=True)
+    assert "2 segment(s) before its start stay" in as_printed("restore", first := make_node(), root)
+    same_topic(topic, started(first))
+    assert accept("accept", first.broker).code == 0
+    let_retention_run(first, "new")
+    first.broker.kill()
+    second = make_node()
+    run([CORELOG, "restore", "-c", properties_file(second), "--from", root.as_uri(), "--take-ownership", "--catalog-before", good])
+    same_topic(topic, started(second)).check_records()
+
+
+def test_a_trial_that_took_the_store_does_not_cut_the_real_log(make_node, root):
+    real, trial = started(make_node()), make_node()
+    topic = Topic(real, "t").write(20).wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    as_printed("restore", trial, root)
+    same_topic(topic, started(trial)).write(10).wait_until_remote()
+    trial.broker.kill()
+    wait_for_error(real, "has taken the store over")
+    topic.write(30)
+    real.broker.stop()
+    as_printed("take-ownership", real)
+    same_topic(topic, started(real)).wait_until_remote().check_records()
+    assert topic.segment_starts(root).count(20) == 2 and "recovery_hold" in health(real.broker)
+
+
+@pytest.fixture
+def rolled_back(make_node, tmp_path):
+    """The topic of a stopped node whose disk ends at offset 15, while the store goes up to 40."""
+    node = started(make_node())
+    topic = Topic(node, "t").write(10).wait_until_remote().write(5)
+    node.broker.stop()
+    shutil.copytree(node.broker.data, tmp_path / "snapshot")
+    same_topic(topic, started(node)).write(25).wait_until_remote()
+    node.broker.kill()
+    shutil.rmtree(node.broker.data)
+    (tmp_path / "snapshot").rename(node.broker.data)
+    return topic
+
+
+def test_a_node_from_a_snapshot_goes_on_after_the_uploaded_records(rolled_back):
+    node = started(rolled_back.cluster)
+    same_topic(rolled_back, node, 40).write(10).wait_until_remote().check_records()
+    assert "recovery_hold" in health(node.broker)
+
+
+def test_a_node_from_a_snapshot_serves_without_its_store_and_then_keeps_both_histories(rolled_back, root):
+    away = root.rename(root.with_name("away"))
+    node = started(rolled_back.cluster)
+    producer = KafkaProducer(bootstrap_servers=node.broker.address)
+    assert producer.send("t", b"after the snapshot").get(60).offset == 15
+    producer.close()
+    away.rename(root)
+    wait_for_error(node, "snapshot of the disk")
+    assert rolled_back.segment_starts(root) == [0, 10, 20, 30]
+    node.broker.stop()
+    as_printed("take-ownership", node)
+    same_topic(rolled_back, started(node), 40).write(10).wait_until_remote().check_records()
+    assert any(b"after the snapshot" in file.read_bytes() for file in node.broker.data.glob("*-stray/**/*.log"))
+
+
+def test_a_rehearsal_passes_the_segments_that_the_owner_has_deleted(make_node, root):
+    original, copy = started(make_node()), make_node()
+    topic = Topic(original, "t").write(30).wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    as_printed("rehearse", copy, root)
+    delete_records(topic, 20)
+    wait_for(lambda: topic.segment_starts(root) == [20], "the deletions")
+    same_topic(topic, started(copy))
+    consumer = KafkaConsumer(bootstrap_servers=copy.broker.address, auto_offset_reset="earliest", consumer_timeout_ms=60_000)
+    consumer.assign([TopicPartition("t", 0)])
+    assert next(consumer).offset == 20
+    consumer.close()
+
+
+def test_an_aborted_record_whose_marker_was_not_uploaded_stays_aborted(make_node, root):
+    node = started(make_node(transaction_state_log_num_partitions=1))
+    topic = Topic(node, "t", segment_ms=60_000)
+    producer = KafkaProducer(bootstrap_servers=node.broker.address, transactional_id="shop")
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.send("t", b"aborted", timestamp_ms=int(time.time() - 3600) * 1000).get(30)
+    producer.abort_transaction()
+    producer.close()
+    wait_for(lambda: topic.segment_starts(root) == [0], "the record is uploaded without its marker")
+    node.broker.stop()
+    shutil.rmtree(node.broker.data / "t-0")
+    same_topic(topic, started(node), 2)
+    fetch = lambda: node.ask(1, 12, MaxWaitMs=500, MinBytes=1, IsolationLevel=1, Topics=[topic.fetch_part(0)])["Responses"][0]["Partitions"][0]
+    answer = wait_for(lambda: (it := fetch())["Records"] and it, "the record")
+    assert answer["LastStableOffset"] == 2 and [it["FirstOffset"] for it in answer["AbortedTransactions"]] == [0]
+
+
+def test_emptied_brokers_get_their_schemas_back(make_cluster, root):
+    address = f"127.0.0.1:{free_port()}"
+    properties = {**plugin_properties(root, 1), "corelog.remote.catalog.interval.ms": 100, "corelog.registry.listener": address}
+    cluster = make_cluster(CORELOG_NODE, controllers=[CORELOG_NODE], offsets_topic_replication_factor=1, **properties).start()
+
+    def call(path, body=None):
+        request = urllib.request.Request(f"http://{address}{path}", body and json.dumps(body).encode(), {"Content-Type": "application/json"})
+        try:
+            return json.load(urllib.request.urlopen(request, timeout=30))
+        except OSError:
+            return None
+
+    register = lambda name: wait_for(lambda: call(f"/subjects/{name}/versions", {"schema": json.dumps({"type": "fixed", "name": name, "size": 4})}), "an id", 60)["id"]
+    topic, first = Topic(cluster, "t").write(10).wait_until_remote(), register("Order")
+    wait_for_catalog(root, b"Order")
+    cluster[1].kill()
+    shutil.rmtree(cluster[1].data)
+    cluster[1].start()
+    topic.wait_for_offset(LATEST, 10)
+    assert "Order" in wait_for(lambda: call(f"/schemas/ids/{first}"), "the schema is back", 60)["schema"]
+    assert register("Refund") > first
+
+
+def test_a_backup_with_an_old_retention_deletes_nothing_from_a_versioned_bucket_that_refuses_quoted_etags(minio, make_node, tmp_path):
+    bucket = minio.bucket()
+    bucket.configure("versioning", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
+    with Proxy(minio) as proxy:
+        proxy.check_upload = lambda headers: '"' in headers.get("If-Match", "") and (412, "PreconditionFailed")
+        node = started(make_node(**bucket.properties(proxy.port)))
+        topic = Topic(node, "t", retention_bytes=3000).write(5)
+        backup = back_up(node, tmp_path / "backup")
+        assert topic.configure(retention_bytes=-1) == 0
+        topic.write(55).wait_until_remote()
+        objects = bucket.keys(".log")
+        assert "generation 2" in restore(node, backup, "--take-ownership").out
+        topic = same_topic(topic, started(node))
+        let_retention_run(node, "new")
+        assert "t-0 " in accept("preview", node.broker).out and set(objects) <= set(bucket.keys(".log"))
+        topic.check_records()
+
+
+def test_tiering_that_a_recovered_quorum_has_forgotten_is_turned_on_again_without_a_deletion(make_cluster, root, tmp_path):
+    cluster = make_cluster(CORELOG_NODE, controllers=[CORELOG_NODE], **plugin_properties(root, 1)).start()
+    [controller], topic = cluster.controllers, Topic(cluster, "t", **LOCAL)
+    cluster.wait_for_isr("__remote_log_metadata")
+    controller.stop()
+    shutil.copytree(controller.data / "__cluster_metadata-0", tmp_path / "older")
+    controller.start()
+    assert topic.configure(remote_storage_enable="true") == 0
+    topic.write(30).wait_until_remote()
+    for node in reversed(cluster.nodes):
+        node.stop()
+        shutil.rmtree(node.data / "__cluster_metadata-0")
+    (tmp_path / "older").rename(controller.data / "__cluster_metadata-0")
+    run([CORELOG, "storage", "recover-quorum", "--config", controller.file, "--execute"])
+    cluster.properties |= {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": controller.controller_address}
+    cluster.start()
+    topic.wait_for_offset(LATEST, 30)
+    assert topic.configure(remote_storage_enable="true") == 0
+    let_retention_run(cluster, "new")
+    assert topic.segment_starts(root) == [0, 10, 20]
+    topic.check_records()
+
+
+def test_a_key_pair_that_was_removed_is_named(make_node, root, tmp_path):
+    def keys(*names):
+        files = {}
+        for name in names:
+            private, public = tmp_path / f"{name}.pem", tmp_path / f"{name}.pub"
+            if not private.exists():
+                run(["openssl", "genpkey", "-algorithm", "RSA", "-out", private])
+                run(["openssl", "pkey", "-pubout", "-in", private, "-out", public])
+            files |= {f"key.pairs.{name}.public.key.file": public, f"key.pairs.{name}.private.key.file": private}
+        chosen = {"enabled": "true", "key.pair.id": names[-1], "key.pairs": ",".join(names), **files}
+        return {f"rsm.config.encryption.{key}": text for key, text in chosen.items()}
+
+    node = started(make_node(**keys("spring")))
+    Topic(node, "t").write(10).wait_until_remote()
+    node.broker.restart(**keys("spring", "autumn"))
+    assert '"spring"' not in "".join(as_doctor(node))
+    node.broker.restart(**keys("autumn"))
+    assert '["spring"] are not configured' in "".join(as_doctor(node))
