@@ -254,10 +254,26 @@ impl Repairer {
                 return Ok((source, false));
             }
         }
+        if let Some(leader) = leader.filter(|_| !wanted.is_empty())
+            && self.awaits_log_start(leader, wanted.start).await?
+        {
+            return Err(Obstacle::Temporary);
+        }
         let must_end = !wanted.is_empty() && self.threatens_disk().await?;
         let mut source = search.finish(self.is_loss_accepted() || must_end)?.unwrap_or_default();
         source.compaction.may_differ |= has_skipped_source && !self.is_loss_accepted();
         Ok((source, true))
+    }
+
+    /// Whether the leader has deleted `offset`, which this follower learns with its next fetch. That record is not lost.
+    async fn awaits_log_start(&self, leader: BrokerId, offset: Offset) -> Result<bool, Obstacle> {
+        let partition = self.partition()?;
+        if partition.follows().is_none() || partition.start_offset() > offset || partition.high_watermark() <= offset {
+            return Ok(false);
+        }
+        drop(partition);
+        let answer = self.unless_ended(repair_fetch::fetch(&self.shard, leader, self.id, offset)).await?;
+        Ok(answer.is_some_and(|it| Offset(it.log_start_offset) > offset))
     }
 }
 
