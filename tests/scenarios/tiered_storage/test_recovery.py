@@ -241,11 +241,9 @@ def test_a_trial_that_took_the_store_does_not_cut_the_real_log(make_node, root):
     assert topic.segment_starts(root).count(20) == 2 and "recovery_hold" in health(real.broker)
 
 
-@pytest.fixture
-def rolled_back(make_node, tmp_path):
+def roll_back(node, tmp_path):
     """The topic of a stopped node whose disk ends at offset 15, while the store goes up to 40."""
-    node = started(make_node())
-    topic = Topic(node, "t").write(10).wait_until_remote().write(5)
+    topic = Topic(started(node), "t").write(10).wait_until_remote().write(5)
     node.broker.stop()
     shutil.copytree(node.broker.data, tmp_path / "snapshot")
     same_topic(topic, started(node)).write(25).wait_until_remote()
@@ -255,24 +253,25 @@ def rolled_back(make_node, tmp_path):
     return topic
 
 
-def test_a_node_from_a_snapshot_goes_on_after_the_uploaded_records(rolled_back):
-    node = started(rolled_back.cluster)
-    same_topic(rolled_back, node, 40).write(10).wait_until_remote().check_records()
+def test_a_node_from_a_snapshot_goes_on_after_the_uploaded_records(make_node, tmp_path):
+    topic = roll_back(node := make_node(), tmp_path)
+    same_topic(topic, started(node), 40).write(10).wait_until_remote().check_records()
     assert "recovery_hold" in health(node.broker)
 
 
-def test_a_node_from_a_snapshot_serves_without_its_store_and_then_keeps_both_histories(rolled_back, root):
-    away = root.rename(root.with_name("away"))
-    node = started(rolled_back.cluster)
-    producer = KafkaProducer(bootstrap_servers=node.broker.address)
-    assert producer.send("t", b"after the snapshot").get(60).offset == 15
-    producer.close()
-    away.rename(root)
-    wait_for_error(node, "snapshot of the disk")
-    assert rolled_back.segment_starts(root) == [0, 10, 20, 30]
-    node.broker.stop()
-    as_printed("take-ownership", node)
-    same_topic(rolled_back, started(node), 40).write(10).wait_until_remote().check_records()
+def test_a_node_from_a_snapshot_serves_without_its_store_and_then_keeps_both_histories(minio, make_node, tmp_path):
+    with Proxy(minio) as proxy:
+        topic = roll_back(node := make_node(**(bucket := minio.bucket()).properties(proxy.port)), tmp_path)
+        objects, proxy.fault = bucket.keys(".log"), lambda *_: (503, "ServiceUnavailable")
+        producer = KafkaProducer(bootstrap_servers=started(node).broker.address)
+        assert producer.send("t", b"after the snapshot").get(60).offset == 15
+        producer.close()
+        proxy.fault = lambda *_: None
+        wait_for_error(node, "snapshot of the disk")
+        assert bucket.keys(".log") == objects
+        node.broker.stop()
+        as_printed("take-ownership", node)
+        same_topic(topic, started(node), 40).write(10).wait_until_remote().check_records()
     assert any(b"after the snapshot" in file.read_bytes() for file in node.broker.data.glob("*-stray/**/*.log"))
 
 
