@@ -45,7 +45,15 @@ impl Topic {
     fn change_within(&mut self, steps: usize, change: &Change) -> Result<Value> {
         let scope = &change.authorized_scope(&self.image, &SuperUser)?;
         let decision = Budget::run_within(steps, |budget| {
-            Decider { image: &self.image, rights: &SuperUser, budget, scope, bytes_max: 1 << 30 }.decide(change)
+            Decider {
+                image: &self.image,
+                rights: &SuperUser,
+                budget,
+                scope,
+                bytes_max: 1 << 30,
+                epoch: Default::default(),
+            }
+            .decide(change)
         })?;
         decision.records.into_iter().for_each(|record| self.append(record));
         Ok(decision.response)

@@ -413,7 +413,7 @@ def test_a_restore_brings_back_the_latest_schemas_and_offsets(make_broker, tmp_p
     copy.write_bytes(intact)
     restore(new, url)
     registry = Registry(new.start())
-    assert registry.versions(deleted=True) == versions and registry.register("other", record("third")) == last_id + 1
+    assert registry.versions(deleted=True) == versions and registry.register("other", record("third")) >= last_id + 100_000
     assert committed(new, "readers") == (22, "note")
 
 

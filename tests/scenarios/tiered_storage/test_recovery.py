@@ -15,6 +15,7 @@ from harness.object_store import Proxy
 from harness.observe import ADMIN
 from harness.paths import CORELOG, ROOT
 from harness.process import free_port, run
+from harness.registry import REGISTRY, Registry, record
 from harness.tiered import EARLIEST, LATEST, QUICK, Topic, catalog, health, plugin_properties
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 
@@ -119,16 +120,19 @@ def test_a_hold_does_not_fill_the_disk(make_disk, make_node, tmp_path):
     assert "the recovery is not accepted" in node.broker.log.read_text()
 
 
-def test_no_restore_of_a_backup_gives_a_producer_id_or_a_leader_epoch_again(make_node, tmp_path):
-    node = started(make_node())
-    topic = Topic(node, "t", **LOCAL).write(5)
-    backup, ids, epochs = back_up(node, tmp_path / "backup"), [], []
+def test_no_restore_of_a_backup_gives_an_id_or_a_leader_epoch_again(make_node, tmp_path):
+    node = started(make_node(**REGISTRY))
+    topic, first = Topic(node, "t", **LOCAL).write(5), Registry(node.broker).register("first", record("first"))
+    backup, producers, epochs, schemas = back_up(node, tmp_path / "backup"), [], [], []
     for _ in range(3):
-        ids.append(new_producer_id(node))
+        producers.append(new_producer_id(node))
         epochs.append(node.wait_for_state("t", lambda state: state.leader == 1, "a leader").leader_epoch)
+        schemas.append([Registry(node.broker).register(name, record(name)) for name in ("second", "third")])
         assert restore(node, backup, "--take-ownership").code == 0
         same_topic(topic, started(node))
-    assert ids == sorted(set(ids)) and min(epochs[1:]) >= epochs[0] + 100_000
+    assert producers == sorted(set(producers)) and min(epochs[1:]) >= epochs[0] + 100_000
+    assert schemas[0][0] == first + 1 and all(third == second + 1 for second, third in schemas)
+    assert min(second for second, _ in schemas[1:]) >= first + 100_000
 
 
 def test_a_restored_cluster_is_held_on_every_broker_and_a_restored_voter_holds_nothing(make_cluster):

@@ -147,7 +147,12 @@ fn metadata_records(plan: &Plan, now: TimestampMs) -> Vec<MetadataRecord> {
             topic_id: topic.id,
             isr: replicas[..1].to_vec(),
             leader: replicas[0],
-            leader_epoch: restore_epoch(topic.logs.get(&index)).0,
+            // The jump makes the registry skip the ids that are newer than the catalog.
+            leader_epoch: restore_epoch(topic.logs.get(&index)).0.max(if name == SCHEMAS_TOPIC {
+                recovery::EPOCH_STEP
+            } else {
+                0
+            }),
             partition_epoch: 0,
             directories: vec![Uuid::ZERO; replicas.len()],
             replicas,

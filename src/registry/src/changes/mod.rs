@@ -11,6 +11,7 @@ use crate::image::{Image, VersionNumber};
 use crate::records::Record;
 use crate::request::SchemaRequest;
 use crate::settings::{Config, Mode};
+use corelog_base::LeaderEpoch;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -111,6 +112,8 @@ pub(crate) struct Decider<'a> {
     pub scope: &'a str,
     /// `corelog.registry.max.bytes`.
     pub bytes_max: usize,
+    /// In which the leader of `_schemas` decides.
+    pub epoch: LeaderEpoch,
 }
 
 impl Decider<'_> {

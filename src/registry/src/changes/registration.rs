@@ -155,7 +155,12 @@ impl<'a> Decider<'a> {
         if let Some(schema) = deleted.map(|version| &version.schema).or_else(|| candidate.find_in_context(extras)) {
             return Ok((number, schema.clone()));
         }
-        let id = self.image.context(self.context()).map_or(0, |context| context.highest_id).checked_add(1);
+        let id = self
+            .image
+            .context(self.context())
+            .map(|context| context.to_owned())
+            .unwrap_or_default()
+            .next_id(self.epoch);
         let id = id.ok_or_else(|| not_permitted(format!("The context '{}' has no ids left.", self.context())))?;
         Ok((number, new_schema(id, candidate, candidate.text(), extras, None)))
     }

@@ -106,8 +106,11 @@ impl Image {
     }
 
     fn raise_id(&mut self, context: &str, id: i32) -> SchemaKey {
+        let epoch = self.record_epoch;
         self.update_context(context, |context| {
-            context.highest_id = context.highest_id.max(id);
+            if id > context.highest_id {
+                (context.highest_id, context.id_epoch) = (id, epoch);
+            }
             SchemaKey { context: context.index, id }
         })
     }

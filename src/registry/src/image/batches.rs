@@ -11,6 +11,7 @@ impl Image {
     pub(crate) fn apply_batches(&mut self, bytes: Bytes) -> Result<(), UnreadableBatch> {
         for batch in FetchedBatches::new(bytes, self.next_offset, DECOMPRESSED_BYTES_MAX) {
             let batch = batch?;
+            self.record_epoch = batch.header.leader_epoch();
             batch.for_each_record(&mut |offset, record| {
                 if offset >= self.next_offset {
                     self.apply(offset, record.key, record.value);

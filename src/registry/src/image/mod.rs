@@ -13,6 +13,7 @@ use crate::settings::{ALIAS, Config, LEVEL, Mode};
 use crate::stored::{Guid, SchemaKey, StoredSchema};
 use corelog_base::{LeaderEpoch, Offset, Uuid};
 use corelog_metadata::image::sorted_map::SortedMap;
+use corelog_metadata::recovery::is_inherited;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -79,10 +80,21 @@ pub(crate) struct Context {
     pub index: u32,
     /// The highest id that it has ever had.
     pub highest_id: i32,
-    /// The same according to the NOOP record.
+    /// The leader epoch of the record that gave that id.
+    id_epoch: LeaderEpoch,
+    /// The highest id according to the NOOP record.
     recorded_id: i32,
     /// It has a CONTEXT record.
     pub is_declared: bool,
+}
+
+impl Context {
+    /// The id of a new schema in leader epoch `current`. The history that a recovery has lost may have given the next ids, so
+    /// they jump as far as the leader epoch has.
+    pub fn next_id(&self, current: LeaderEpoch) -> Option<i32> {
+        let step = if is_inherited(self.id_epoch, current) { current.0.saturating_sub(self.id_epoch.0) } else { 1 };
+        self.highest_id.checked_add(step)
+    }
 }
 
 /// Sizes, for metrics and limits.
@@ -103,6 +115,8 @@ pub struct Image {
     pub(crate) topic_id: Uuid,
     /// Of the last batch that is applied.
     pub(crate) last_epoch: Option<LeaderEpoch>,
+    /// Of the record that is being applied.
+    record_epoch: LeaderEpoch,
     /// Of the first record that is not applied.
     pub(crate) next_offset: Offset,
     /// Grows with each change that can make a validated schema invalid.

@@ -12,7 +12,7 @@ use crate::error::{Error, Result, code};
 use crate::image::Image;
 use crate::records::{Record, to_json};
 use bytes::Bytes;
-use corelog_base::{ErrorCode, Instant, Offset, TimestampMs};
+use corelog_base::{ErrorCode, Instant, LeaderEpoch, Offset, TimestampMs};
 use corelog_cluster::peer::before;
 use corelog_cluster::peer::envelope::Origin;
 use corelog_cluster::peer::leader::Leader;
@@ -92,7 +92,7 @@ impl Registry {
         let search = move || {
             let Change::Register { request, normalize, .. } = &*change else { return Ok(None) };
             caller.timed(|budget| {
-                Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max: 0 }
+                Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max: 0, epoch: LeaderEpoch(0) }
                     .registered(request, *normalize)
             })
         };
@@ -163,7 +163,7 @@ impl Registry {
             return Err(no_leader("is being loaded"));
         }
         let audit = |event, result: &str, details| caller.audit(event, ("SUBJECT", &scope), result, details);
-        let decided = self.decide(image, caller, &scope, change).await;
+        let decided = self.decide(image, partition.epoch, caller, &scope, change).await;
         let audit_failure = |error: &Error| audit(Event::ChangeFailed, &error.code.to_string(), json!({}));
         let (Decision { response, details, .. }, batches) = decided.inspect_err(|error| {
             // A denial has its own line.
@@ -187,6 +187,7 @@ impl Registry {
     async fn decide(
         &self,
         image: Arc<Image>,
+        epoch: LeaderEpoch,
         caller: &Caller,
         scope: &str,
         change: &Arc<Change>,
@@ -199,7 +200,7 @@ impl Registry {
         );
         let decide = move || {
             let mut decision = caller.timed(|budget| {
-                Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max }.decide(&change)
+                Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max, epoch }.decide(&change)
             })?;
             let batches = batches(&std::mem::take(&mut decision.records), batch_bytes_max, now)?;
             Ok((decision, batches))
