@@ -255,6 +255,11 @@ impl RemoteStorage {
         self.spawn(async move { store.put_if(&key, content, expected).await })
     }
 
+    /// While it is set, no clone can put or delete an object.
+    pub fn set_read_only(&self, is_read_only: bool) {
+        self.0.store.is_read_only.store(is_read_only, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// For messages.
     pub fn object_url(&self, name: &str) -> String {
         self.0.store.url(&self.own_key(name))

@@ -29,6 +29,7 @@ use futures_util::{FutureExt, TryStreamExt};
 use object_store::PutPayload;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -73,6 +74,8 @@ pub(crate) struct Store {
     pub counters: Counters,
     pub key_prefix: String,
     pub part_bytes: usize,
+    /// Writes and deletions fail without a request.
+    pub is_read_only: AtomicBool,
     connection: Connection,
     explainer: Arc<Explainer>,
     call_timeout: Option<Duration>,
@@ -113,6 +116,7 @@ impl Store {
             counters: Counters::default(),
             key_prefix: config.key_prefix.clone(),
             part_bytes: config.part_bytes,
+            is_read_only: AtomicBool::new(false),
             connection,
             explainer,
             call_timeout: config.call_timeout,
@@ -293,6 +297,12 @@ impl Store {
     }
 
     async fn request<T>(&self, action: Action, key: &str, request: BoxFuture<'_, Result<T>>) -> Result<T> {
+        if !matches!(action, Action::Read | Action::List) && self.is_read_only.load(Relaxed) {
+            return Err(StorageError::new(
+                ErrorKind::Misconfigured,
+                "A read-only copy does not change the object store",
+            ));
+        }
         let (timeout, turns) = match action {
             Action::Read => (REQUEST_TIMEOUT, Some(&self.reads)),
             Action::Write => (SMALL_REQUEST_TIMEOUT, Some(&self.writes)),

@@ -114,3 +114,15 @@ fn a_damaged_or_later_object_gives_no_ownership() {
         }
     });
 }
+
+#[test]
+fn a_read_only_handle_changes_nothing() {
+    block_on_test(async {
+        let bucket = MemoryStore::default();
+        let storage = in_memory(&bucket, "").await;
+        storage.put_object("kept", "a".into()).await.unwrap();
+        storage.set_read_only(true);
+        assert!(storage.put_object("kept", "b".into()).await.is_err() && storage.probe().await.is_err());
+        assert_eq!((storage.get_object("kept").await.unwrap(), bucket.keys().len()), (Some("a".into()), 1));
+    });
+}

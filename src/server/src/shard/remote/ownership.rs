@@ -198,7 +198,12 @@ impl Metadata {
             let generation = self.shard.with_image(generation_of_peers);
             ownership.state().file = generation.map(|generation| OwnerFile { generation, ..Default::default() });
         }
-        if ownership.generation().is_none() && self.shard.with_image(recovery::is_read_only_copy) {
+        let is_copy = match ownership.generation() {
+            Some(generation) => generation == READ_ONLY,
+            None => self.shard.with_image(recovery::is_read_only_copy),
+        };
+        storage.set_read_only(is_copy);
+        if is_copy {
             return Ok(Standing::ReadOnly(NotOwner::Copy));
         }
         let claim = Claim {
