@@ -188,6 +188,7 @@ def test_a_backup_brings_back_a_deleted_topic_and_deleted_records(make_node, roo
     cut.write(10).wait_until_remote()
     Topic(node, "newer").write(10).wait_until_remote()
     wait_for(lambda: not deleted.objects(root) and cut.segment_starts(root) == [30], "the deletions")
+    assert "also has newer with id" in run([CORELOG, "restore", "-c", properties_file(node), backup, "--dry-run"]).out
     assert "also has newer with id" in restore(node, backup, "--take-ownership").out
     same_topic(deleted, started(node)).check_records()
     wait_for(lambda: deleted.segment_starts(root)[:2] == [0, 10], "the segments are uploaded again", 60)

@@ -42,18 +42,28 @@ pub struct RestoreArguments {
 pub fn restore(
     config: &Config,
     arguments: &RestoreArguments,
+    is_dry_run: bool,
     out: &mut dyn Write,
     progress: &mut dyn Write,
 ) -> Result<String, String> {
     let (backup, dirs) = (arguments.dir.as_ref().ok_or("No backup was named")?, all_dirs(config));
     let manifest = Manifest::read(backup)?;
     check_node(config, &manifest, arguments.cluster_node)?;
-    dirs.iter().try_for_each(|dir| require_empty(dir))?;
+    if !is_dry_run {
+        dirs.iter().try_for_each(|dir| require_empty(dir))?;
+    }
     if !arguments.no_verify && verify(backup, out)?.findings > 0 {
         return Err("The backup is damaged; nothing was restored. --no-verify restores what there is".into());
     }
     let notes = compare_with_store(config, backup, arguments.ownership)?;
     notes.iter().for_each(|note| _ = writeln!(out, "{note}"));
+    if is_dry_run {
+        return Ok(format!(
+            "The backup has node {} as of {}. Nothing was written.",
+            manifest.node_id,
+            manifest.time.utc()
+        ));
+    }
     let lock = |dir: &Path| fs::create_dir_all(dir).and_then(|()| DirLock::acquire(dir)).map_err(cannot("create", dir));
     let locks = dirs.iter().map(|dir| lock(dir)).collect::<Result<Vec<_>, _>>()?;
     let tells_of_tiering = |path: &String| path == remote_owner::FILE || path.starts_with(REMOTE_LOG_METADATA_TOPIC);

@@ -42,8 +42,8 @@ pub struct BucketArguments {
     /// With --from: use the catalog as it was before this time, such as "2027-01-20 08:15:00 UTC"
     #[arg(long, value_name = "TIME", conflicts_with = "dir", value_parser = parse_time)]
     pub catalog_before: Option<i64>,
-    /// With --from: only print what would be restored
-    #[arg(long, conflicts_with = "dir")]
+    /// Only print what would be restored
+    #[arg(long)]
     pub dry_run: bool,
 }
 

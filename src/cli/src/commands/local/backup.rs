@@ -59,5 +59,5 @@ fn restore(given: &RestoreArguments, bucket: &BucketArguments, streams: &mut Str
             streams,
         );
     }
-    print_outcome(backup::restore(&config, given, &mut streams.out, &mut streams.err), streams)
+    print_outcome(backup::restore(&config, given, bucket.dry_run, &mut streams.out, &mut streams.err), streams)
 }
