@@ -63,6 +63,22 @@ pub enum OrderError {
 pub async fn perform_order(shard: &Rc<Shard>, name: TopicPartition, order: ReplicaOrder) -> Result<(), OrderError> {
     let topic_id = shard.image().topic_by_name(&name.topic).ok_or(OrderError::NoReplica)?.id;
     let id = TopicIdPartition { topic_id, partition: name.partition };
+    let first_owner = shard.placement.owner_of(&id);
+    match perform_on_owner(shard, id, name.clone(), order).await {
+        // The partition has moved to another core meanwhile.
+        Err(OrderError::NotOpen) if shard.placement.owner_of(&id) != first_owner => {
+            perform_on_owner(shard, id, name, order).await
+        }
+        outcome => outcome,
+    }
+}
+
+async fn perform_on_owner(
+    shard: &Rc<Shard>,
+    id: TopicIdPartition,
+    name: TopicPartition,
+    order: ReplicaOrder,
+) -> Result<(), OrderError> {
     let perform = move |owner: Rc<Shard>| async move {
         let (image, node) = (owner.image(), owner.shared.identity.node_id);
         let registration =
