@@ -51,17 +51,26 @@ fn key_record(key: &str, is_set: bool) -> MetadataRecord {
     ConfigRecord { resource_type, resource_name: "".into(), name: key.into(), value }.into()
 }
 
+/// Higher than the producer ids of any earlier time.
+pub fn producer_id_at(now: TimestampMs) -> i64 {
+    now.0.saturating_mul(PRODUCER_IDS_PER_MS)
+}
+
 /// Continues the producer ids after `known_max`, the highest that the recovered state knows of.
 pub fn producer_ids_record(known_max: i64, now: TimestampMs) -> MetadataRecord {
-    let next_producer_id = known_max.saturating_add(PRODUCER_ID_STEP).max(now.0.saturating_mul(PRODUCER_IDS_PER_MS));
+    let next_producer_id = known_max.saturating_add(PRODUCER_ID_STEP).max(producer_id_at(now));
     ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into()
+}
+
+/// Two recoveries from the same state should differ too.
+pub fn epoch_step(now: TimestampMs) -> i32 {
+    EPOCH_STEP + now.0.rem_euclid(EPOCH_STEP.into()) as i32
 }
 
 /// Starts the hold, fences all brokers, and has every partition elect its leader again in a far later epoch.
 pub fn records(image: &MetadataImage, now: TimestampMs) -> Vec<MetadataRecord> {
     let (version, has_elr) = (image.metadata_version(), image.feature(ELR_VERSION) > 0);
-    // Two recoveries from the same state should differ too.
-    let step = EPOCH_STEP + now.0.rem_euclid(EPOCH_STEP.into()) as i32;
+    let step = epoch_step(now);
     let partitions = image.partitions().map(|(id, current)| {
         MetadataRecord::from(without_leader(current, has_elr, step).record(id.topic_id, id.partition, version))
     });

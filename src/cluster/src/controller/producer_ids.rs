@@ -1,8 +1,9 @@
 //! Producer ids, in blocks (KIP-730): an id handed out is never handed out again, also after a crash.
 
 use super::Decision;
-use corelog_base::{BrokerId, ErrorCode, ProducerId};
-use corelog_metadata::MetadataImage;
+use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
+use corelog_base::{BrokerId, ErrorCode, ProducerId, TimestampMs};
+use corelog_metadata::{MetadataImage, recovery};
 use corelog_protocol::messages::ProducerIdsRecord;
 
 /// How many ids a broker gets at once.
@@ -30,12 +31,18 @@ impl ProducerIdRange {
     }
 }
 
-/// Gives `broker` the next block.
-pub fn allocate_producer_ids(image: &MetadataImage, broker: BrokerId) -> Decision<Result<ProducerIdRange, ErrorCode>> {
+/// Gives `broker` the next block. With tiered storage the ids follow the clock: after a start from a snapshot of the disks, the
+/// store knows producers that the metadata does not.
+pub fn allocate_producer_ids(
+    image: &MetadataImage,
+    broker: BrokerId,
+    now: TimestampMs,
+) -> Decision<Result<ProducerIdRange, ErrorCode>> {
     let Some(registration) = image.broker(broker) else {
         return Decision::unchanged(Err(ErrorCode::BrokerIdNotRegistered));
     };
-    let first = image.producer_ids().map_or(0, |block| block.next.0);
+    let least = image.topic_by_name(REMOTE_LOG_METADATA_TOPIC).map_or(0, |_| recovery::producer_id_at(now));
+    let first = image.producer_ids().map_or(0, |block| block.next.0).max(least);
     let Some(end) = first.checked_add(PRODUCER_ID_BLOCK) else {
         return Decision::unchanged(Err(ErrorCode::UnknownServerError));
     };

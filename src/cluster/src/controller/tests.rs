@@ -316,14 +316,14 @@ fn a_replica_that_lost_its_place_does_not_lead() {
 fn producer_ids_are_handed_out_once() {
     let mut node = Node::new(&[DIR_A]);
     let block = |node: &mut Node| {
-        let decision = allocate_producer_ids(node.image(), BrokerId(1));
+        let decision = allocate_producer_ids(node.image(), BrokerId(1), corelog_base::TimestampMs(1));
         node.apply(decision.records);
         decision.response.unwrap()
     };
     let (mut first, mut second) = (block(&mut node), block(&mut node));
     let ids: Vec<_> = std::iter::from_fn(|| first.take()).map(|id| id.0).collect();
     assert_eq!((ids.len() as i64, ids[0], second.take().map(|id| id.0)), (PRODUCER_ID_BLOCK, 0, Some(1000)));
-    assert!(allocate_producer_ids(node.image(), BrokerId(5)).response.is_err());
+    assert!(allocate_producer_ids(node.image(), BrokerId(5), corelog_base::TimestampMs(1)).response.is_err());
 }
 
 #[test]

@@ -55,7 +55,8 @@ impl ProducerIds {
             return Ok(id);
         }
         let node = shard.shared.identity.node_id;
-        let mut block = change_metadata(shard, move |image, _| allocate_producer_ids(image, node)).await??;
+        let mut block =
+            change_metadata(shard, move |image, at| allocate_producer_ids(image, node, at.now.wall)).await??;
         let id = block.take().ok_or(ErrorCode::UnknownServerError);
         self.block.set(block);
         id

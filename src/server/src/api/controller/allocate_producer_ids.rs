@@ -10,9 +10,9 @@ pub async fn handle(
     ctx: &RequestContext,
     request: AllocateProducerIdsRequest,
 ) -> Result<AllocateProducerIdsResponse, Close> {
-    let allocated = change_metadata(&ctx.shard, move |image, _| {
+    let allocated = change_metadata(&ctx.shard, move |image, at| {
         match check_broker_epoch(image, request.broker_id, request.broker_epoch) {
-            Ok(broker) => allocate_producer_ids(image, broker.id),
+            Ok(broker) => allocate_producer_ids(image, broker.id, at.now.wall),
             Err(error) => Decision::unchanged(Err(error)),
         }
     });
