@@ -78,7 +78,7 @@ impl Purges {
         orders.refresh(shard, &unused, is_caught_up).await;
         strays.retain(|topic_id, _| !orders.contains(topic_id));
         logs.status.set_stray_topics(strays);
-        due.retain(|id| orders.contains(&id.topic_id));
+        due.retain(|id| orders.contains(&id.topic_id) && !orders.is_held(shard, &id.topic_id));
         due
     }
 }

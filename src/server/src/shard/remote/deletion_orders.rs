@@ -9,7 +9,7 @@ use corelog_base::{Offset, Uuid};
 use corelog_cluster::peer::before;
 use corelog_log::removal::disk;
 use corelog_log_dirs::tiered::{deletion_order_path, is_tiered, read_deletion_orders, write_deletion_orders};
-use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
+use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType, recovery};
 use corelog_ring::runtime::Disk;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +29,8 @@ pub struct DeletionOrders {
     /// No log directory has taken their files yet.
     unsaved: RefCell<Vec<Uuid>>,
     is_loaded: Cell<bool>,
+    /// Those that an earlier process left. They may be from the history that a recovery has replaced.
+    inherited: RefCell<BTreeSet<Uuid>>,
     /// The metadata offset of the newest order. Until this core has that image, scans still see the topic in use.
     ordered_at: Cell<Offset>,
 }
@@ -36,6 +38,10 @@ pub struct DeletionOrders {
 impl DeletionOrders {
     pub(super) fn contains(&self, topic_id: &Uuid) -> bool {
         self.idle_scans.borrow().contains_key(topic_id)
+    }
+
+    pub(super) fn is_held(&self, shard: &Shard, topic_id: &Uuid) -> bool {
+        self.inherited.borrow().contains(topic_id) && shard.with_image(recovery::is_held)
     }
 
     /// To be called before the cores take `image`.
@@ -50,6 +56,7 @@ impl DeletionOrders {
             .filter_map(|(_, name)| before.topic_by_name(name));
         for topic in deleted.chain(disabled) {
             self.idle_scans.borrow_mut().insert(topic.id, 0);
+            self.inherited.borrow_mut().remove(&topic.id);
             self.unsaved.borrow_mut().push(topic.id);
             self.ordered_at.set(image.offset());
         }
@@ -73,26 +80,34 @@ impl DeletionOrders {
     }
 
     /// Once per scan. `unused` are the topics that have segments, and are unknown or not tiered. Orders expire only while that
-    /// list `is_complete`.
+    /// list `is_complete`. The order of a topic that is tiered again ends at once.
     pub(super) async fn refresh(&self, shard: &Shard, unused: &BTreeSet<Uuid>, is_complete: bool) {
         let is_complete = is_complete && shard.borrow_image().offset() >= self.ordered_at.get();
         self.save(shard).await;
-        if !self.is_loaded.replace(true) || unused.iter().any(|id| !self.contains(id)) {
+        let is_first = !self.is_loaded.replace(true);
+        if is_first || unused.iter().any(|id| !self.contains(id)) {
             for dir in working_dirs(shard) {
                 let path = dir.path().to_owned();
                 let read = Disk::of(&path).run(move || read_deletion_orders(&path).unwrap_or_default());
                 for id in unless_hung(dir.health(), read).await.unwrap_or_default() {
+                    self.inherited.borrow_mut().extend((is_first && !self.contains(&id)).then_some(id));
                     self.idle_scans.borrow_mut().entry(id).or_default();
                 }
             }
         }
-        let mut expired = Vec::new();
+        let (mut expired, image) = (Vec::new(), shard.image());
+        let is_withdrawn = |id: &Uuid| {
+            image.offset() >= self.ordered_at.get()
+                && image.topic_by_id(id).is_some_and(|it| is_tiered(&image, &it.name))
+        };
         self.idle_scans.borrow_mut().retain(|id, scans| {
             *scans = if is_complete && !unused.contains(id) { *scans + 1 } else { 0 };
-            if *scans == IDLE_SCANS_MAX {
+            let has_ended = *scans == IDLE_SCANS_MAX || is_withdrawn(id);
+            if has_ended {
+                self.inherited.borrow_mut().remove(id);
                 expired.push(*id);
             }
-            *scans < IDLE_SCANS_MAX
+            !has_ended
         });
         for dir in working_dirs(shard).filter(|_| !expired.is_empty()) {
             let paths = Vec::from_iter(expired.iter().map(|id| deletion_order_path(dir.path(), *id)));
