@@ -159,7 +159,8 @@ impl State {
 
     /// A replica from the ISR has all that was uploaded, unless its disk was replaced or restored.
     fn may_be_behind_remote_tier(&self, registration: &PartitionRegistration) -> bool {
-        let may_be_snapshot = self.is_unchecked && registration.replicas.len() == 1 && registration.leader_epoch.0 > 0;
+        let is_new = registration.leader_epoch.0 == 0 && self.log.end_offset() == Offset::ZERO;
+        let may_be_snapshot = self.is_unchecked && registration.replicas.len() == 1 && !is_new;
         self.log.config().tiered.is_some()
             && self.isr().is_none()
             && (self.awaits_remote_tier || may_be_snapshot || self.has_sign_of_loss(registration))

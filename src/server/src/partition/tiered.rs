@@ -28,11 +28,14 @@ impl Partition {
         state.awaits_remote_tier.then(|| state.leader_epoch())
     }
 
-    /// True once for an only replica that waits after it was opened. No peer can tell whether its disk is a snapshot.
-    pub fn take_snapshot_check(&self) -> bool {
-        let mut state = self.state.borrow_mut();
-        let is_due = !state.is_restored && state.registration().is_some_and(|it| it.replicas.len() == 1);
-        std::mem::take(&mut state.is_unchecked) && is_due
+    /// True for an only replica that waits after it was opened. No peer can tell whether its disk is a snapshot.
+    pub fn is_snapshot_check_due(&self) -> bool {
+        let state = self.state.borrow();
+        state.is_unchecked && !state.is_restored && state.registration().is_some_and(|it| it.replicas.len() == 1)
+    }
+
+    pub fn end_snapshot_check(&self) {
+        self.state.borrow_mut().is_unchecked = false;
     }
 
     /// Whether the log is restored, empty, or was elected uncleanly.

@@ -19,6 +19,7 @@ mod read;
 mod rebuild;
 mod resume;
 mod scan;
+mod snapshot_check;
 mod status;
 mod unreadable;
 mod verify;
@@ -28,7 +29,8 @@ pub use hold::{HeldLog, held_logs};
 pub use manager::start_manager;
 pub use offsets::search_both_tiers;
 pub use read::{ReadLimits, read_remote};
-pub(super) use resume::{ResumePoint, ResumeRequest, find_resume_point, is_behind_store};
+pub(super) use resume::{ResumePoint, ResumeRequest, find_resume_point};
+pub(super) use snapshot_check::is_snapshot;
 pub use status::{RemoteCounts, RemoteFacts, RemoteSizes, RemoteTopicFacts};
 pub(super) use verify::verify_before;
 
@@ -58,6 +60,7 @@ pub struct RemoteLogs {
     status: status::Status,
     unreadable: unreadable::UnreadableSegments,
     gaps: unreadable::ConfirmedGaps,
+    recorded_finding: snapshot_check::RecordedFinding,
     copy_quota: quota::Quota,
     fetch_quota: quota::Quota,
     /// Of remote records that are being read or sent.
@@ -105,9 +108,20 @@ pub async fn open_store(shard: &Shard) -> Result<(), ConfigError> {
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let storage = RemoteStorage::start(config).await?;
     tracing::info!("tiered storage is at {}", storage.location());
-    let (index, status, unreadable, gaps, copy_quota, fetch_quota, read_bytes) = Default::default();
+    let (index, status, unreadable, gaps, recorded_finding, copy_quota, fetch_quota, read_bytes) = Default::default();
     let ownership = ownership::Ownership::load(online_dirs(shard)).await;
-    let logs = RemoteLogs { storage, ownership, index, status, unreadable, gaps, copy_quota, fetch_quota, read_bytes };
+    let logs = RemoteLogs {
+        storage,
+        ownership,
+        index,
+        status,
+        unreadable,
+        gaps,
+        recorded_finding,
+        copy_quota,
+        fetch_quota,
+        read_bytes,
+    };
     shard.shared.remote_logs.get_or_init(|| Arc::new(logs));
     Ok(())
 }

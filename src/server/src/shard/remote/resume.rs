@@ -102,9 +102,9 @@ async fn has_last_batch(shard: &Shard, logs: &RemoteLogs, id: TopicIdPartition) 
     Some(compare.await == Some(true))
 }
 
-/// Whether the last segment in the cluster's own store ends after the log. False if that cannot be told.
-pub(in crate::shard) async fn is_behind_store(shard: &Rc<Shard>, request: ResumeRequest) -> bool {
-    let Some(logs) = shard.shared.remote_logs.get() else { return false };
+/// Whether the last segment in the cluster's own store ends after the log.
+pub(super) async fn is_behind_store(shard: &Rc<Shard>, request: ResumeRequest) -> Result<bool, String> {
+    let Some(logs) = shard.shared.remote_logs.get() else { return Ok(false) };
     let compare = on_first_core(shard, logs, async move |metadata| {
         let storage = &metadata.logs.storage;
         let listed = storage.list_segments(&request.topic, request.id).await.map_err(|error| error.to_string())?;
@@ -113,7 +113,7 @@ pub(in crate::shard) async fn is_behind_store(shard: &Rc<Shard>, request: Resume
         let end = LogEnd::of_manifest(&stored);
         Ok(request.end.offset < end.offset && request.end.is_behind(end) && metadata.is_own_store().await?)
     });
-    compare.await == Ok(true)
+    compare.await
 }
 
 impl Metadata {

@@ -4,15 +4,14 @@
 
 use super::truncation::start_truncation;
 use crate::partition::Partition;
-use crate::shard::remote::{ResumePoint, ResumeRequest, find_resume_point, is_behind_store};
+use crate::shard::remote::{ResumePoint, ResumeRequest, find_resume_point, is_snapshot};
 use crate::shard::{ControllerChannel, Shard, change_metadata};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use corelog_cluster::controller::{Decision, RAISE_LEADER_EPOCH, raise_leader_epoch};
-use corelog_cluster::peer::before;
 use corelog_log::Truncation;
 use corelog_log::removal::{Cause, Disposal};
-use corelog_metadata::LeaderRecoveryState;
 use corelog_metadata::recovery::EPOCH_STEP;
+use corelog_metadata::{LeaderRecoveryState, MetadataImage};
 use corelog_protocol::messages::alter_partition_request::{AlterPartitionRequest, PartitionData, TopicData};
 use corelog_ring::{process, runtime};
 use std::cell::{Cell, RefCell};
@@ -51,8 +50,10 @@ impl WaitingLeaders {
 
 async fn work(shard: Rc<Shard>) {
     let leaders = &shard.replication.waiting_leaders;
+    let registered_at = until_registered(&shard).await;
     while !shard.is_stopping() {
         let Some((id, since)) = leaders.queue.borrow_mut().pop_front() else { break };
+        let since = registered_at.map_or(since, |at| at.max(since));
         let waited = shard.now().mono.since(since);
         check_for_snapshot(&shard, id, since.plus(PATIENCE)).await;
         let error = attempt(&shard, id, waited >= PATIENCE).await.err();
@@ -82,14 +83,27 @@ fn waiting_in(shard: &Shard, id: TopicIdPartition, epoch: LeaderEpoch) -> Option
     waiting(shard, id).filter(|(partition, now_in)| *now_in == epoch && !partition.is_truncating()).map(|it| it.0)
 }
 
-/// Treats a log that ends before the store's segments as restored. As in Kafka, a store that is down keeps no partition from
-/// its leader, so it leads at `deadline` in any case.
+/// A standalone node changes its metadata only once it has registered. Returns the end of the wait, if there was one.
+async fn until_registered(shard: &Shard) -> Option<Instant> {
+    let identity = &shard.shared.identity;
+    let is_registered = |image: &MetadataImage| {
+        image.broker(identity.node_id).is_some_and(|it| it.incarnation_id == identity.incarnation_id && !it.fenced)
+    };
+    let mut ended = None;
+    while !shard.is_member() && !shard.is_stopping() && !shard.with_image(is_registered) {
+        runtime::sleep(POLL_INTERVAL).await;
+        ended = Some(shard.now().mono);
+    }
+    ended
+}
+
+/// Treats a log from a snapshot as restored.
 async fn check_for_snapshot(shard: &Rc<Shard>, id: TopicIdPartition, deadline: Instant) {
-    let due = waiting(shard, id).filter(|(partition, _)| partition.take_snapshot_check());
+    let due = waiting(shard, id).filter(|(partition, _)| partition.is_snapshot_check_due());
     let Some(request) = due.map(|(partition, _)| ResumeRequest::of(&partition, true, false)) else { return };
-    let is_behind =
-        shard.now().mono < deadline && before(deadline, is_behind_store(shard, request)).await == Some(true);
+    let is_behind = is_snapshot(shard, request, deadline).await;
     let Some((partition, _)) = waiting(shard, id) else { return };
+    partition.end_snapshot_check();
     if is_behind {
         partition.set_restored();
     } else if !partition.has_sign_of_loss() {

@@ -1,0 +1,66 @@
+//! Whether an only replica was started from a snapshot of its disk, which no peer can tell.
+//!
+//! A standalone node's metadata is in the same snapshot. So what one of its partitions finds applies to all, once in a process.
+
+use super::resume::{ResumeRequest, is_behind_store};
+use crate::shard::{Shard, change_metadata};
+use corelog_base::{Instant, LeaderEpoch, TimestampMs};
+use corelog_cluster::controller::Decision;
+use corelog_cluster::peer::before;
+use corelog_log_dirs::tiered;
+use corelog_metadata::{MetadataImage, MetadataRecord, recovery};
+use std::rc::Rc;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+/// An unchecked start skips between so many leader epochs and twice as many. It stays far below a recovery's jump.
+const UNCHECKED_EPOCHS: i32 = 1000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Finding {
+    /// The store did not answer. The log goes on in a leader epoch that a lost history is unlikely to have used, so that the two
+    /// can be told apart later.
+    Unknown = 1,
+    Snapshot = 2,
+}
+
+/// The highest [`Finding`] that is in the metadata.
+#[derive(Default)]
+pub(super) struct RecordedFinding(AtomicU8);
+
+/// Whether the log ends before the store's segments. As in Kafka, a store that is down keeps no partition from its leader, so the
+/// answer is no at `deadline`.
+pub(in crate::shard) async fn is_snapshot(shard: &Rc<Shard>, request: ResumeRequest, deadline: Instant) -> bool {
+    let is_behind = match shard.now().mono < deadline {
+        true => before(deadline, is_behind_store(shard, request)).await.and_then(Result::ok),
+        false => None,
+    };
+    if !shard.is_member() && is_behind != Some(false) {
+        record(shard, if is_behind.is_some() { Finding::Snapshot } else { Finding::Unknown }).await;
+    }
+    is_behind == Some(true)
+}
+
+async fn record(shard: &Rc<Shard>, finding: Finding) {
+    let Some(logs) = shard.shared.remote_logs.get().cloned() else { return };
+    let change = change_metadata(shard, move |image, at| {
+        let is_new = logs.recorded_finding.0.fetch_max(finding as u8, Ordering::Relaxed) < finding as u8;
+        Decision { records: if is_new { records(image, finding, at.now.wall) } else { Vec::new() }, response: () }
+    });
+    if let Err(error) = change.await {
+        tracing::warn!(%error, "cannot skip the leader epochs that a lost history may have used");
+    }
+}
+
+fn records(image: &MetadataImage, finding: Finding, now: TimestampMs) -> Vec<MetadataRecord> {
+    let is_snapshot = finding == Finding::Snapshot;
+    let step = match finding {
+        Finding::Snapshot => recovery::epoch_step(now),
+        Finding::Unknown => UNCHECKED_EPOCHS + now.0.rem_euclid(UNCHECKED_EPOCHS.into()) as i32,
+    };
+    let is_tiered = |id| image.topic_by_id(&id).is_some_and(|topic| tiered::is_tiered(image, &topic.name));
+    let raised = image.partitions().filter(|(id, _)| is_snapshot || is_tiered(id.topic_id)).map(|(id, current)| {
+        let next = current.in_leader_epoch(LeaderEpoch(current.leader_epoch.0.saturating_add(step)));
+        MetadataRecord::from(next.record(id.topic_id, id.partition, image.metadata_version()))
+    });
+    is_snapshot.then(recovery::hold_record).into_iter().chain(raised).collect()
+}
