@@ -6,6 +6,8 @@ use corelog_config::{Config, Role};
 use corelog_log::directories::dir::lock_for_command;
 use corelog_log_dirs::read_meta;
 use corelog_log_dirs::remote_owner::{self, OwnerFile};
+use corelog_log_dirs::restored_backup::RestoredBackup;
+use corelog_metadata::recovery::HOLD_ADVICE;
 use corelog_remote_storage::ownership::{self, READ_ONLY, Takeover};
 use corelog_remote_storage::{RemoteStorage, StorageConfig, block_on};
 use corelog_ring::copy::copy_owner;
@@ -24,7 +26,17 @@ pub struct OwnershipArguments {
 
 /// Makes the node a read-only copy. A restore calls this before the node can start, so an interrupted one owns nothing.
 pub(crate) fn mark_as_copy(config: &Config, is_restored: bool, source: Option<String>) -> Result<(), String> {
+    if config.role != Role::Controller {
+        mark_as_recovered(config, true)?;
+    }
     write_file(config, &OwnerFile { generation: READ_ONLY, is_restored, source })
+}
+
+/// Has the node's next start record a recovery, if the node writes metadata.
+pub(crate) fn mark_as_recovered(config: &Config, is_read_only: bool) -> Result<(), String> {
+    let dir = &config.metadata_log_dir;
+    let written = if config.role == Role::Broker { Ok(()) } else { RestoredBackup { is_read_only }.write(dir) };
+    written.map_err(|error| format!("Cannot write to {}: {error}", dir.display()))
 }
 
 /// The cluster whose store the node reads, if it is a copy under another id.
@@ -102,6 +114,12 @@ impl Restored<'_> {
         let takeover = Takeover { cluster_id: &cluster_id, source: self.source, is_shared, unless_running };
         let generation = ownership::take(&storage, takeover).await.map_err(|error| error.to_string())?;
         if let Some(generation) = generation {
+            if self.may_be_behind {
+                mark_as_recovered(self.config, false)?;
+            } else if self.config.role != Role::Broker {
+                // The bootstrap records have the recovery.
+                RestoredBackup::remove(&self.config.metadata_log_dir);
+            }
             write_file(self.config, &OwnerFile { generation, is_restored: self.may_be_behind, source: None })?;
         }
         Ok(generation)
@@ -124,5 +142,5 @@ pub(crate) fn take_ownership(config: &Config) -> Result<String, String> {
     let _locks = config.log_dirs.iter().map(|dir| lock(dir)).collect::<Result<Vec<_>, _>>()?;
     let source = source_of_copy(config).unwrap_or(cluster_id);
     let node = Restored { config, storage: open_store(config), source: Some(&source), may_be_behind: true };
-    Ok(block_on(node.take(false))?.map(owns).unwrap_or_default())
+    Ok(block_on(node.take(false))?.map(|generation| format!("{}\n{HOLD_ADVICE}", owns(generation))).unwrap_or_default())
 }

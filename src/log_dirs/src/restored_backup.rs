@@ -1,4 +1,4 @@
-//! The file by which `corelog restore` has the node's first start record a recovery in the metadata. Blocking.
+//! The file by which `corelog restore` and `storage take-ownership` have the node's next start record a recovery in the metadata. Blocking.
 
 use corelog_base::TimestampMs;
 use corelog_metadata::{MetadataImage, MetadataRecord, recovery};

@@ -4,12 +4,13 @@ use super::manifest::Manifest;
 use super::store::compare_with_store;
 use super::{cannot, log_dir_in, require_empty, verify};
 use crate::arguments::NodeArguments;
-use crate::remote_ownership::{OwnershipArguments, Restored, mark_as_copy, open_store, source_of_copy};
+use crate::remote_ownership::{
+    OwnershipArguments, Restored, mark_as_copy, mark_as_recovered, open_store, source_of_copy,
+};
 use clap::Args;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
+use corelog_config::Config;
 use corelog_config::meta_properties::META_PROPERTIES;
-use corelog_config::{Config, Role};
-use corelog_log_dirs::restored_backup::RestoredBackup;
 use corelog_log_dirs::{all_dirs, read_meta, remote_owner};
 use corelog_metadata::recovery::HOLD_ADVICE;
 use corelog_remote_storage::block_on;
@@ -71,13 +72,11 @@ pub fn restore(
         config.remote_log.is_some() || manifest.dirs.iter().flat_map(|files| files.keys()).any(tells_of_tiering);
     // No node starts without meta.properties, so those come last, and that of the metadata log last of all.
     for meta_properties in [false, true] {
+        if meta_properties {
+            mark_as_recovered(config, arguments.ownership.read_only)?;
+        }
         if meta_properties && is_tiered {
             mark_as_copy(config, true, source_of_copy(config))?;
-        }
-        if meta_properties && config.role != Role::Broker {
-            let (restored, dir) =
-                (RestoredBackup { is_read_only: arguments.ownership.read_only }, &config.metadata_log_dir);
-            restored.write(dir).map_err(cannot("write to", dir))?;
         }
         for (index, files) in manifest.dirs.iter().enumerate().rev() {
             let (from, to) = (log_dir_in(backup, index), &dirs[index]);

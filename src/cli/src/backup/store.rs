@@ -2,9 +2,11 @@
 
 use super::log_dir_in;
 use crate::remote_ownership::{OwnershipArguments, open_store, warn_of_missing_keys};
+use corelog_base::Uuid;
 use corelog_config::{Config, Role};
 use corelog_log_dirs::remote_owner::OwnerFile;
-use corelog_log_dirs::{all_dirs, read_meta};
+use corelog_log_dirs::{all_dirs, read_meta, tiered};
+use corelog_metadata::MetadataImage;
 use corelog_metadata::store::peek;
 use corelog_remote_storage::ownership::{self, READ_ONLY, Standing};
 use corelog_remote_storage::{RemoteStorage, block_on};
@@ -38,8 +40,28 @@ pub(super) fn compare_with_store(
             "The object store also has {name} with id {id}, which the backup lacks. corelog restore --from reads it."
         )
     }));
+    if let Some(log) = &image {
+        notes.extend(known.iter().filter_map(|(name, id)| later_change(&storage, log.image(), name, *id)));
+    }
     notes.extend(block_on(warn_of_missing_keys(&storage, &meta.cluster_id)));
     Ok(notes)
+}
+
+/// What the store shows of a topic that the backup's metadata does not.
+fn later_change(storage: &RemoteStorage, image: &MetadataImage, name: &str, id: Uuid) -> Option<String> {
+    let needed = block_on(storage.list_partitions(name, id)).ok()?.into_iter().max()?.saturating_add(1);
+    let lacks_partitions = image.topic_by_id(&id)?.partition(needed - 1).is_none();
+    let changes = [
+        lacks_partitions.then(|| format!("{needed} partitions")),
+        (!tiered::is_tiered(image, name)).then(|| format!("{}=true", tiered::KEY)),
+    ];
+    let changes = Vec::from_iter(changes.into_iter().flatten()).join(" and ");
+    (!changes.is_empty()).then(|| {
+        format!(
+            "{name} got {changes} after the backup. The restored node will not serve those records of the object store, and will \
+             use their offsets again. corelog restore --from reads them."
+        )
+    })
 }
 
 fn has_owned_another_store(config: &Config, backup: &Path, storage: &RemoteStorage, cluster_id: &str) -> bool {

@@ -130,12 +130,13 @@ impl Control {
         &self,
         shard: &Rc<Shard>,
         quorum: Rc<Quorum>,
-        bootstrap: Vec<MetadataRecord>,
+        mut bootstrap: Vec<MetadataRecord>,
         restored: Option<RestoredBackup>,
     ) -> runtime::Task<()> {
         let (shard, quorum) = (shard.clone(), self.quorum.get_or_init(|| quorum).clone());
         runtime::spawn(async move {
             if let Some(restored) = restored {
+                bootstrap.push(corelog_metadata::recovery::read_only_record(restored.is_read_only));
                 record_restore(&quorum, restored).await;
                 let dir = shard.shared.config.metadata_log_dir.clone();
                 runtime::blocking(move || RestoredBackup::remove(&dir)).await;
