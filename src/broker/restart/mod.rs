@@ -64,7 +64,9 @@ fn advice(node: &Handle) -> String {
     let disks = Vec::from_iter(disks.iter().take(DISK_WARNINGS_MAX).map(|it| {
         serde_json::json!({ "dir": it.dir.to_string_lossy(), "state": it.shortage.describe(), "advice": it.advice })
     }));
-    let hold = node.recovery_hold(ADVICE_TIMEOUT).map(|it| serde_json::json!({ "logs": it.logs, "bytes": it.bytes }));
+    let hold = node.recovery_hold(ADVICE_TIMEOUT).map(
+        |it| serde_json::json!({ "logs": it.logs, "bytes": it.bytes, "deleted_for_space": it.has_deleted_for_space }),
+    );
     serde_json::json!({ "disks": disks, "tolerates_short_timeouts": tolerates_short_timeouts, "recovery_hold": hold })
         .to_string()
 }

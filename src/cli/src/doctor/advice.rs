@@ -24,7 +24,12 @@ pub fn add_advice(report: &mut Report, config: &Config) {
         report.compare("disk space", text("dir"), text("state"), "", false, text("advice"));
     }
     if let Some(hold) = advice.get("recovery_hold").filter(|hold| !hold.is_null()) {
-        let now = format!("retention spares {} bytes in {} log(s) of this node", hold["bytes"], hold["logs"]);
+        let loss = if hold["deleted_for_space"] == true {
+            ", and has deleted others because a disk was about to fill"
+        } else {
+            ""
+        };
+        let now = format!("retention spares {} bytes in {} log(s) of this node{loss}", hold["bytes"], hold["logs"]);
         report.note("recovery", "hold", &now, "run corelog accept-recovery");
     }
     // A note, so that an upgrade changes no exit code. A session that the operator has chosen gets none.

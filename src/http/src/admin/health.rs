@@ -131,7 +131,9 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     }
     if let Some(hold) = monitor.recovery_hold().await {
         let advice = "Check the recovered records and their retention, then run `corelog accept-recovery`.";
-        report["recovery_hold"] = serde_json::json!({ "logs": hold.logs, "bytes": hold.bytes, "advice": advice });
+        report["recovery_hold"] = serde_json::json!({
+            "logs": hold.logs, "bytes": hold.bytes, "deleted_for_space": hold.has_deleted_for_space, "advice": advice
+        });
     }
     if let Some(remote) = &remote {
         report["remote_storage"] = remote_json(remote);

@@ -3,12 +3,15 @@
 use super::{HEALTH_TIMEOUT, Monitor, within};
 use crate::shard::remote::held_logs;
 use corelog_metadata::recovery::is_held;
+use std::sync::atomic::Ordering;
 
 /// The sums over its held logs. They are `None` if a core does not answer.
 #[derive(Clone, Copy, Debug)]
 pub struct RecoveryHold {
     pub logs: Option<usize>,
     pub bytes: Option<u64>,
+    /// Since this process started, held records were deleted because a disk was about to fill.
+    pub has_deleted_for_space: bool,
 }
 
 impl Monitor<'_> {
@@ -17,6 +20,7 @@ impl Monitor<'_> {
         self.0.with_image(is_held).then_some(())?;
         let held = within(HEALTH_TIMEOUT, held_logs(self.0, false)).await;
         let bytes = held.as_ref().map(|logs| logs.iter().map(|log| log.bytes).sum());
-        Some(RecoveryHold { logs: held.map(|logs| logs.len()), bytes })
+        let has_deleted_for_space = self.0.shared.has_hold_given_way.load(Ordering::Relaxed);
+        Some(RecoveryHold { logs: held.map(|logs| logs.len()), bytes, has_deleted_for_space })
     }
 }

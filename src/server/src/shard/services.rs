@@ -74,6 +74,8 @@ pub struct SharedServices {
     pub stray_logs: StrayLogs,
     /// How fast the log directories fill.
     pub fill_rates: Arc<FillRates>,
+    /// Retention has deleted records of a recovery that was not accepted, because a disk was about to fill.
+    pub has_hold_given_way: AtomicBool,
     /// Logs that serve, but need an operator.
     pub log_warnings: LogWarnings,
     /// What compaction keeps for replicas that are out of sync.

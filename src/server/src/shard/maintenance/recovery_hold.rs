@@ -7,10 +7,13 @@ use corelog_base::Offset;
 use corelog_metadata::recovery::is_held;
 use corelog_ring::fs;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A disk with less than this part free counts as about to fill.
 const FREE_PART_MIN: u64 = 50;
+/// The rate at which it fills counts only with less than this part free, since a short burst gives a high rate too.
+const FORECAST_BELOW_PART: u64 = 5;
 
 /// The end of the partition's held records. Retention deletes from the start of a log, so it spares the later ones too.
 pub(in crate::shard) fn held_end(shard: &Shard, partition: &Partition) -> Option<Offset> {
@@ -31,6 +34,7 @@ pub(super) async fn spares(shard: &Shard, partition: &Partition) -> bool {
     if !dir.health().is_full() && !is_about_to_fill(shard, partition, dir.path()).await {
         return true;
     }
+    shard.shared.has_hold_given_way.store(true, Ordering::Relaxed);
     tracing::warn!(
         topic = %partition.name.topic, partition = %partition.name,
         "the disk is about to fill, so retention deletes recovered records although the recovery is not accepted"
@@ -42,5 +46,6 @@ async fn is_about_to_fill(shard: &Shard, partition: &Partition, dir: &Path) -> b
     let path = dir.to_owned();
     let Ok((free, total)) = partition.disk().run(move || fs::free_and_total_bytes(&path)).await else { return false };
     let two_checks = Duration::from_millis(shard.shared.config.log.retention_check_interval_ms.unsigned_abs()) * 2;
-    free < total / FREE_PART_MIN || shard.shared.fill_rates.full_in(dir, free).is_some_and(|time| time <= two_checks)
+    let fills_soon = shard.shared.fill_rates.full_in(dir, free).is_some_and(|time| time <= two_checks);
+    free < total / FREE_PART_MIN || (free < total / FORECAST_BELOW_PART && fills_soon)
 }
