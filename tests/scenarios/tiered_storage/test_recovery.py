@@ -3,6 +3,7 @@
 import json
 import shlex
 import shutil
+import signal
 import time
 import urllib.request
 from datetime import UTC, datetime
@@ -117,7 +118,7 @@ def test_a_hold_does_not_fill_the_disk(make_disk, make_node, tmp_path):
     topic.check_records()
     (disk.path / "other").write_bytes(bytes(shutil.disk_usage(disk.path).free - (512 << 10)))
     topic.wait_for_offset(EARLIEST, 40)
-    assert "the recovery is not accepted" in node.broker.log.read_text()
+    assert health(node.broker)["recovery_hold"]["deleted_for_space"] and "about to fill" in "".join(as_doctor(node))
 
 
 def test_no_restore_of_a_backup_gives_an_id_or_a_leader_epoch_again(make_node, tmp_path):
@@ -181,14 +182,18 @@ def test_the_empty_broker_of_a_rehearsal_is_no_owner(make_cluster, root):
 def test_a_backup_brings_back_a_deleted_topic_and_deleted_records(make_node, root, tmp_path):
     node = started(make_node())
     deleted, cut = Topic(node, "deleted").write(30), Topic(node, "cut").write(30)
+    local = Topic(node, "local", **LOCAL)
     wait_for(lambda: deleted.segment_starts(root) == cut.segment_starts(root) == [0, 10], "the uploads")
     backup = back_up(node, tmp_path / "backup")
     deleted.delete()
     delete_records(cut, 30)
     cut.write(10).wait_until_remote()
     Topic(node, "newer").write(10).wait_until_remote()
+    assert local.configure(remote_storage_enable="true") == 0
+    local.write(10).wait_until_remote()
     wait_for(lambda: not deleted.objects(root) and cut.segment_starts(root) == [30], "the deletions")
-    assert "also has newer with id" in run([CORELOG, "restore", "-c", properties_file(node), backup, "--dry-run"]).out
+    notes = run([CORELOG, "restore", "-c", properties_file(node), backup, "--dry-run"]).out
+    assert "also has newer with id" in notes and "local got remote.storage.enable=true after the backup" in notes
     assert "also has newer with id" in restore(node, backup, "--take-ownership").out
     same_topic(deleted, started(node)).check_records()
     wait_for(lambda: deleted.segment_starts(root)[:2] == [0, 10], "the segments are uploaded again", 60)
@@ -246,22 +251,97 @@ def test_a_trial_that_took_the_store_does_not_cut_the_real_log(make_node, root):
     assert topic.segment_starts(root).count(20) == 2 and "recovery_hold" in health(real.broker)
 
 
-def roll_back(node, tmp_path):
+def roll_back(node, tmp_path, is_running=False):
     """The topic of a stopped node whose disk ends at offset 15, while the store goes up to 40."""
     topic = Topic(started(node), "t").write(10).wait_until_remote().write(5)
-    node.broker.stop()
-    shutil.copytree(node.broker.data, tmp_path / "snapshot")
-    same_topic(topic, started(node)).write(25).wait_until_remote()
+    node.broker.process.send_signal(signal.SIGSTOP) if is_running else node.broker.stop()
+    shutil.copytree(node.broker.data, tmp_path / "snapshot", ignore=shutil.ignore_patterns("*.sock"))
+    node.broker.process.send_signal(signal.SIGCONT) if is_running else started(node)
+    same_topic(topic, node).write(25).wait_until_remote()
+    topic.last_producer_id = new_producer_id(node)
     node.broker.kill()
     shutil.rmtree(node.broker.data)
     (tmp_path / "snapshot").rename(node.broker.data)
     return topic
 
 
-def test_a_node_from_a_snapshot_goes_on_after_the_uploaded_records(make_node, tmp_path):
-    topic = roll_back(node := make_node(), tmp_path)
-    same_topic(topic, started(node), 40).write(10).wait_until_remote().check_records()
-    assert "recovery_hold" in health(node.broker)
+@pytest.mark.parametrize("is_running", [False, True])
+def test_a_node_from_a_snapshot_goes_on_after_the_uploaded_records(make_node, tmp_path, is_running):
+    local = Topic(started(node := make_node()), "local", **LOCAL).write(20)
+    node.broker.stop()
+    topic = roll_back(node, tmp_path, is_running)
+    assert new_producer_id(started(node)) > topic.last_producer_id
+    same_topic(topic, node, 40).write(10).wait_until_remote().check_records()
+    assert "recovery_hold" in health(node.broker) and local.configure(retention_ms=1) == 0
+    let_retention_run(node, "new", **LOCAL)
+    local.check_records()
+
+
+def test_a_node_from_a_snapshot_that_has_passed_the_end_of_its_store_keeps_its_own_records(minio, make_node, tmp_path):
+    with Proxy(minio) as proxy:
+        topic = roll_back(node := make_node(**minio.bucket().properties(proxy.port)), tmp_path)
+        proxy.fault = lambda *_: (503, "ServiceUnavailable")
+        producer = KafkaProducer(bootstrap_servers=started(node).broker.address)
+        assert [producer.send("t", b"own" * 30).get(60).offset for _ in range(40)] == list(range(15, 55))
+        producer.close()
+        proxy.fault = lambda *_: None
+        wait_for_error(node, "snapshot of the disk")
+        node.broker.stop()
+        as_printed("take-ownership", node)
+        same_topic(topic, started(node), 55).write(10).wait_until_remote()
+        consumer = KafkaConsumer(bootstrap_servers=node.broker.address, consumer_timeout_ms=60_000)
+        consumer.assign([TopicPartition("t", 0)])
+        consumer.seek(TopicPartition("t", 0), 15)
+        assert [next(consumer).value for _ in range(40)] == [b"own" * 30] * 40
+        consumer.close()
+
+
+def test_taking_the_store_holds_every_topic(make_node):
+    node = started(make_node())
+    local = Topic(node, "local", **LOCAL).write(20)
+    Topic(node, "t").write(10).wait_until_remote()
+    node.broker.stop()
+    assert "corelog accept-recovery" in as_printed("take-ownership", node)
+    assert same_topic(local, started(node)).configure(retention_ms=1) == 0
+    let_retention_run(node, "new", **LOCAL)
+    local.check_records()
+
+
+@pytest.mark.parametrize("source", ["backup", "bucket"])
+def test_a_copy_beside_a_running_owner_stays_read_only_without_its_owner_file(make_node, root, tmp_path, source):
+    original, copy = started(make_node()), make_node()
+    topic = Topic(original, "t").write(10).wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    words = [back_up(original, tmp_path / "backup")] if source == "backup" else ["--from", root.as_uri()]
+    assert "owner still runs" in run([CORELOG, "restore", "-c", properties_file(copy), *words], timeout=90).out
+    wait_for_error(started(copy), "read-only copy")
+    copy.broker.stop()
+    (copy.broker.data / "corelog-remote-owner").unlink()
+    wait_for_error(started(copy), "read-only copy")
+    copy.broker.stop()
+    as_printed("take-ownership", copy)
+    same_topic(topic, started(copy)).write(10).wait_until_remote()
+
+
+def test_an_order_to_delete_ends_when_tiering_is_turned_on_again_and_an_inherited_one_is_held(make_node, root):
+    node = started(make_node(**{"remote.log.manager.task.interval.ms": 500}))
+    topic, orders = Topic(node, "t").write(10).wait_until_remote(), lambda: list(node.broker.data.glob("corelog-remote-delete.*"))
+    disable = lambda: topic.configure(remote_storage_enable="false", remote_log_delete_on_disable="true")
+    assert disable() == 0
+    [order] = orders()
+    assert topic.configure(remote_storage_enable="true") == 0
+    topic.write(10).wait_until_remote()
+    wait_for(lambda: not orders(), "the order is withdrawn")
+    node.broker.restart(**{"remote.log.manager.task.interval.ms": 3_600_000})
+    assert disable() == 0
+    node.broker.stop()
+    objects = topic.objects(root)
+    as_printed("take-ownership", node)
+    node.broker.start(**{"remote.log.manager.task.interval.ms": 100})
+    let_retention_run(node, "new")
+    assert objects and topic.objects(root) == objects and orders() == [order]
+    assert accept("accept", node.broker).code == 0
+    wait_for(lambda: not topic.objects(root), "the order is carried out")
 
 
 def test_a_node_from_a_snapshot_serves_without_its_store_and_then_keeps_both_histories(minio, make_node, tmp_path):
