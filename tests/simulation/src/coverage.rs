@@ -73,6 +73,7 @@ pub const REQUIRED: &[&str] = &[
     "reassignments with one slow replica",
     "records acquired by a share consumer",
     "records deleted",
+    "recoveries from backups",
     "replicas away for longer than delete.retention.ms",
     "replicas back after days",
     "replicas back as the last copy",

@@ -7,6 +7,7 @@ use crate::node::Node;
 use crate::random::{one_in, pause, pick};
 use crate::replica_log::{Batch, METADATA_DIR};
 use crate::restored::Client;
+use crate::rollback::Rollback;
 use crate::settings::standalone_node;
 use crate::situation::Situation;
 use crate::workload::{PARTITIONS, TOPIC, partition_name};
@@ -31,18 +32,20 @@ pub enum Disaster {
     OlderQuorum(OlderQuorum),
     /// A restored node takes the store from the running cluster, which then deletes the topic.
     Successor,
+    Rollback(Rollback),
 }
 
 impl Disaster {
     pub fn choose(cluster: &Cluster, older: OlderQuorum) -> Option<Self> {
         let keeps_metadata =
             |node: &Node| !node.is_broker || !node.is_controller || node.metadata_mount() == METADATA_DIR;
-        match pick(&[0, 1, 2, 3, 4, 5]) {
+        match pick(&[0, 1, 2, 3, 4, 4, 5, 5]) {
             0 if !cluster.is_standalone() && cluster.nodes.iter().all(keeps_metadata) => Some(Self::EmptyBrokers),
             1 => Some(Self::EmptyCluster),
             // A voter with a new disk is not in the older quorum.
             2 if !cluster.is_standalone() && !cluster.has_emptied_voter.get() => Some(Self::OlderQuorum(older)),
             3 => Some(Self::Successor),
+            4 if !cluster.has_emptied_voter.get() => Some(Self::Rollback(Rollback::choose(cluster))),
             _ => None,
         }
     }
@@ -88,6 +91,7 @@ impl Disaster {
                 }
                 count("starts with an older quorum");
             }
+            Self::Rollback(rollback) => return rollback.strike(cluster, &uploaded).await,
             Self::Successor if uploaded.is_empty() => {}
             Self::Successor => {
                 let successor = standalone_node(SUCCESSOR_NODE, Situation::Tiered, cluster.features);
@@ -153,7 +157,7 @@ impl OlderQuorum {
 }
 
 /// By partition, the committed batches in the store that no user has deleted.
-struct Uploaded(Vec<Vec<Batch>>);
+pub struct Uploaded(Vec<Vec<Batch>>);
 
 impl Uploaded {
     fn now(cluster: &Cluster) -> Self {
@@ -174,7 +178,7 @@ impl Uploaded {
         self.0.iter().all(Vec::is_empty)
     }
 
-    fn check_still_stored(&self, cluster: &Cluster) {
+    pub fn check_still_stored(&self, cluster: &Cluster) {
         for (partition, batches) in self.0.iter().enumerate() {
             let stored = tiered::stored_batches(cluster.store.as_ref().expect("a store"), partition);
             let gone = batches.iter().find(|batch| !stored.iter().any(|it| it.batch == **batch));
@@ -183,7 +187,7 @@ impl Uploaded {
     }
 
     /// The cluster of `node` gives new records later offsets, and serves the old ones.
-    async fn check_continued_by(&self, node: &Node) {
+    pub async fn check_continued_by(&self, node: &Node) {
         let client = Client::of(node);
         for (partition, batches) in self.0.iter().enumerate() {
             let Some(end) = batches.iter().map(|batch| batch.end_offset).max() else { continue };
@@ -207,7 +211,7 @@ fn non_empty(batches: Vec<Batch>) -> Result<Vec<Batch>, ErrorCode> {
     if batches.is_empty() { Err(ErrorCode::RequestTimedOut) } else { Ok(batches) }
 }
 
-async fn retry<T>(attempt: impl AsyncFn() -> Result<T, ErrorCode>) -> T {
+pub async fn retry<T>(attempt: impl AsyncFn() -> Result<T, ErrorCode>) -> T {
     loop {
         match attempt().await {
             Ok(value) => return value,

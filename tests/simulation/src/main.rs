@@ -26,6 +26,7 @@ mod random;
 mod replica_log;
 mod restored;
 mod rival;
+mod rollback;
 mod scenario;
 mod settings;
 mod situation;

@@ -107,6 +107,10 @@ impl Node {
         }
     }
 
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
     pub fn log_dirs(&self) -> &'static [&'static str] {
         &LOG_DIRS[..self.config.log_dirs.len()]
     }

@@ -9,7 +9,7 @@ use crate::replica_log::Batch;
 use crate::settings::standalone_node;
 use crate::situation::Situation;
 use crate::wire::{Connection, status};
-use crate::workload::{NewBatch, PARTITIONS, TOPIC, batches, partition_name};
+use crate::workload::{NewBatch, PARTITIONS, TOPIC, batches, partition_name, reconfiguration};
 use corelog::base::{ErrorCode, Offset, Uuid};
 use corelog::peer::before;
 use corelog::protocol::Request;
@@ -104,6 +104,18 @@ impl Client {
             NewBatch::new(BatchBuilder::new(Offset::ZERO)).request(topic_id, partition as i32, (-1, TIMEOUT_MS));
         let response = send(leader, &request).await?.responses.remove(0).partition_responses.remove(0);
         status(response.error_code).map(|()| response.base_offset)
+    }
+
+    pub async fn init_producer_id(&self) -> Result<i64, ErrorCode> {
+        let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+        Ok(send(self.bootstrap, &request).await?.producer_id)
+    }
+
+    /// An empty value deletes the key.
+    pub async fn set(&self, resource: (i8, &str), key: &str, value: &str) -> Result<(), ErrorCode> {
+        status(
+            send(self.bootstrap, &reconfiguration::request(resource, &[(key, value)])).await?.responses[0].error_code,
+        )
     }
 
     pub async fn delete_topic(&self) -> Result<(), ErrorCode> {

@@ -75,8 +75,15 @@ pub async fn give_back(cluster: &Cluster, taken: Taken) {
             "{name}: {gone:?} was deleted from another's store"
         );
     }
-    let own_id = own_id(cluster);
     outage::stop_all(cluster, |_| true).await;
+    take_ownership(cluster).await;
+    cluster.nodes.iter().for_each(|node| cluster.start_again(node));
+    count("stores taken and given back");
+}
+
+/// For a stopped cluster.
+pub async fn take_ownership(cluster: &Cluster) {
+    let own_id = own_id(cluster);
     let takeover = Takeover { cluster_id: &own_id, source: Some(&own_id), is_shared: false, unless_running: false };
     let file =
         OwnerFile { generation: take_store(takeover).await.expect("a generation"), is_restored: true, source: None };
@@ -84,6 +91,4 @@ pub async fn give_back(cluster: &Cluster, taken: Taken) {
         node.machine
             .with_disk(|| node.log_dirs().iter().for_each(|dir| file.write(dir.as_ref()).expect("a healthy disk")));
     }
-    cluster.nodes.iter().for_each(|node| cluster.start_again(node));
-    count("stores taken and given back");
 }

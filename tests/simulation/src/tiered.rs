@@ -50,7 +50,7 @@ pub struct StoredBatch {
     pub is_marker: bool,
     leader_epoch: i32,
     /// The key of its segment, without a suffix.
-    segment: String,
+    pub segment: String,
 }
 
 /// The completely uploaded segments of `partition`.

@@ -25,6 +25,16 @@ pub async fn set(
     configs: &[(&str, &str)],
 ) -> Result<(), ErrorCode> {
     tracing::info!("setting {configs:?} for {name:?}");
+    let request = request((resource_type, name), configs);
+    let outcome = status(client.send_to_any(&request).await?.responses[0].error_code);
+    assert!(
+        !matches!(outcome, Err(ErrorCode::InvalidConfig | ErrorCode::InvalidRequest)),
+        "{outcome:?} for {configs:?}"
+    );
+    outcome
+}
+
+pub fn request((resource_type, name): (i8, &str), configs: &[(&str, &str)]) -> IncrementalAlterConfigsRequest {
     let config = |&(name, value): &(&str, &str)| AlterableConfig {
         name: name.into(),
         config_operation: value.is_empty().into(),
@@ -35,13 +45,7 @@ pub async fn set(
         resource_name: name.into(),
         configs: configs.iter().map(config).collect(),
     };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let outcome = status(client.send_to_any(&request).await?.responses[0].error_code);
-    assert!(
-        !matches!(outcome, Err(ErrorCode::InvalidConfig | ErrorCode::InvalidRequest)),
-        "{outcome:?} for {configs:?}"
-    );
-    outcome
+    IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
 }
 
 pub async fn run(cluster: Rc<Cluster>) {
