@@ -296,6 +296,21 @@ def test_a_node_from_a_snapshot_that_has_passed_the_end_of_its_store_keeps_its_o
         consumer.close()
 
 
+def test_old_offsets_of_groups_expire_only_after_the_hold(make_node, tmp_path):
+    node = started(make_node(offsets_topic_num_partitions=1))
+    Topic(node, "t", **LOCAL).write(5)
+    node.ask(10, 1, Key="g")
+    commit = lambda: node.ask(8, 2, GroupId="g", GenerationIdOrMemberEpoch=-1, RetentionTimeMs=1, Topics=[{"Name": "t", "Partitions": [{"CommittedOffset": 3}]}])
+    wait_for(lambda: commit()["Topics"][0]["Partitions"][0]["ErrorCode"] == 0, "the commit")
+    restore(node, back_up(node, tmp_path / "backup"), "--take-ownership")
+    node.broker.start(offsets_retention_check_interval_ms=10)
+    let_retention_run(node, "new", **LOCAL)
+    committed = lambda: node.ask(9, 1, GroupId="g", Topics=[{"Name": "t", "PartitionIndexes": [0]}])["Topics"][0]["Partitions"][0]
+    assert wait_for(lambda: (it := committed())["ErrorCode"] == 0 and it, "the coordinator")["CommittedOffset"] == 3
+    assert accept("accept", node.broker).code == 0
+    wait_for(lambda: committed()["CommittedOffset"] == -1, "the offset expires")
+
+
 def test_taking_the_store_holds_every_topic(make_node):
     node = started(make_node())
     local = Topic(node, "local", **LOCAL).write(20)

@@ -6,6 +6,8 @@ use crate::group::offsets::committed::{Key, OffsetAndMetadata, TopicOffsets};
 use crate::group::timers::Timer;
 use crate::group::{Groups, Step};
 use corelog_base::Now;
+use corelog_base::state_budget::StateKind;
+use corelog_metadata::recovery;
 use std::sync::Arc;
 
 /// From when an offset's age counts, by kind of group (KIP-211).
@@ -50,6 +52,9 @@ struct Expired {
 
 impl Groups {
     pub(in crate::group) fn expire_offsets(&mut self, step: &mut Step) {
+        if self.sweep.is_none() && self.is_held() {
+            return self.schedule_expiry(step.now);
+        }
         let mut sweep = self.sweep.take().unwrap_or_else(|| {
             let ids = self.groups.keys().chain(self.consumers.keys()).chain(self.streams.keys());
             Sweep { left: ids.cloned().collect(), ..Sweep::default() }
@@ -91,6 +96,12 @@ impl Groups {
             tracing::info!(offsets, groups, "expired offsets and groups were removed");
         }
         self.schedule_expiry(step.now);
+    }
+
+    /// The offsets of an old backup wait until the recovery is accepted. A hold that nobody ends must not use up their memory.
+    fn is_held(&self) -> bool {
+        let budget = self.budget.of(StateKind::Offsets);
+        recovery::is_held(&self.image) && budget.used() < budget.limit() / 2
     }
 
     /// Collects the expired offsets of a group, and the group if it has neither members nor offsets left. Offsets in topics
