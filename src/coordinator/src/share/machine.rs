@@ -273,7 +273,9 @@ impl ShareStates {
         if ask.state_epoch != -1 && state.state_epoch > ask.state_epoch {
             return step.answer(Answer::Refused(ErrorCode::FencedStateEpoch.into()));
         }
-        let epoch = state.leader_epoch;
+        // A request that timed out can arrive after later ones, and must not bring finished records back.
+        let start_offset = if ask.start_offset == -1 { -1 } else { ask.start_offset.max(state.start_offset) };
+        let (ask, epoch) = (WriteAsk { start_offset, ..ask }, state.leader_epoch);
         self.append_state(key, ask, epoch, Answer::Done, step);
     }
 

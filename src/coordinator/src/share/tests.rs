@@ -113,6 +113,15 @@ fn what_was_not_initialized_is_neither_read_nor_written() {
 }
 
 #[test]
+fn a_late_write_brings_no_finished_record_back() {
+    let mut h = Harness::new();
+    h.done(Request::Initialize(key(0), 1, 0));
+    h.done(Request::Write(key(0), write(10, &[])));
+    h.done(Request::Write(key(0), write(5, &[batch(5, 9, 0, 1)])));
+    assert_eq!(h.done(Request::Read(key(0), 0)), Answer::State(1, 10, vec![]));
+}
+
+#[test]
 fn states_are_written_read_summarized_and_deleted() {
     let mut h = Harness::new();
     assert_eq!(h.done(Request::Initialize(key(0), 1, 5)), Answer::Done);
