@@ -2,8 +2,11 @@
 //! generate, files that protoc refuses.
 
 use super::encoding::number_bits;
+use super::parse;
+use super::print::{self, Form};
 use super::syntax::*;
 use crate::error::SchemaError;
+use crate::limits::{Budget, PROTO_DECLARATIONS_MAX};
 use std::collections::HashSet;
 
 /// Of one message or enum. Each number is compared with each range.
@@ -13,12 +16,25 @@ pub(super) fn file(file: &File) -> Result<(), SchemaError> {
     scope(&file.scope, file.is_proto3())
 }
 
+/// `stored` is what is left of the given text.
+pub(super) fn text(given: &str, stored: &str) -> Result<(), SchemaError> {
+    if !given.contains('\n') && given.contains('\r') {
+        let intended = parse::file(&given.replace('\r', "\n"), &mut Budget::new(PROTO_DECLARATIONS_MAX));
+        if !intended.and_then(|file| print::text(&file, Form::Stored)).is_ok_and(|it| it == stored) {
+            return Err(SchemaError::invalid(
+                "its lines end with CR, which does not end a // comment: save it with LF or CRLF",
+            ));
+        }
+    }
+    if stored.trim().is_empty() { Err(SchemaError::invalid("the file declares nothing")) } else { Ok(()) }
+}
+
 fn scope(declared: &Scope, is_proto3: bool) -> Result<(), SchemaError> {
     for Enum { name, values, reserved, .. } in &declared.enums {
         if values.is_empty() {
             return Err(SchemaError::invalid(format_args!("the enum {name} has no values")));
         }
-        members(name, values.iter().map(|it| (&*it.name, it.number)), reserved.ranges.clone())?;
+        members(name, values.iter().map(|it| (&*it.name, it.number)), reserved.ranges.clone(), &reserved.names)?;
     }
     for message @ Message { name, fields, .. } in &declared.messages {
         if flag(&message.options, "map_entry") == Some(true) && !message.is_map_entry() {
@@ -27,7 +43,12 @@ fn scope(declared: &Scope, is_proto3: bool) -> Result<(), SchemaError> {
             )));
         }
         let ranges = message.extension_ranges.iter().map(|(range, _)| range).chain(&message.reserved.ranges);
-        members(name, fields.iter().map(|it| (&*it.name, it.number)), ranges.copied().collect())?;
+        members(
+            name,
+            fields.iter().map(|it| (&*it.name, it.number)),
+            ranges.copied().collect(),
+            &message.reserved.names,
+        )?;
         let mut numbers = HashSet::new();
         for field in fields.iter().filter(|_| !message.is_generated) {
             let fault =
@@ -61,6 +82,7 @@ fn members<'a>(
     owner: &str,
     members: impl Iterator<Item = (&'a str, i32)>,
     mut ranges: Vec<Range>,
+    reserved_names: &[String],
 ) -> Result<(), SchemaError> {
     if ranges.len() > RANGES_MAX {
         return Err(SchemaError::TooLarge(format!("{owner} has more than {RANGES_MAX} reserved or extension ranges")));
@@ -73,6 +95,9 @@ fn members<'a>(
         if ranges.iter().any(|&(first, last)| (first..=last).contains(&number)) {
             return Err(SchemaError::invalid(format_args!("{owner} uses the reserved number {number}")));
         }
+    }
+    if let Some(name) = reserved_names.iter().find(|name| names.contains(name.as_str())) {
+        return Err(SchemaError::invalid(format_args!("{owner} uses the reserved name '{name}'")));
     }
     ranges.sort_unstable();
     match ranges.windows(2).find(|pair| pair[1].0 <= pair[0].1) {

@@ -148,6 +148,17 @@ impl Linker<'_> {
 
     fn field(&mut self, scope: &str, field: &mut Field) -> FieldType {
         let kind = scalar(&field.type_name).map_or_else(|| self.resolve(scope, &mut field.type_name), Kind::Scalar);
+        if let (Kind::Enum(id), Some(Value::Word(word))) = (kind, &field.default)
+            && !self.pool.enumeration(id).numbers.contains_key(word)
+        {
+            self.note(format_args!(
+                "the default '{word}' of {} is no value of its enum",
+                qualified(scope, &field.name)
+            ));
+        }
+        let is_source = |it: &Setting| {
+            it.path == ["retention"] && matches!(&it.value, Value::Word(word) if word == "RETENTION_SOURCE")
+        };
         let is_repeated = field.label == Some(Label::Repeated);
         let is_message = matches!(kind, Kind::Message(_) | Kind::Undefined);
         let is_number = !is_message && !matches!(kind, Kind::Scalar(Type::String | Type::Bytes));
@@ -159,6 +170,7 @@ impl Linker<'_> {
             kind,
             oneof: field.oneof,
             is_group: field.is_group,
+            is_source_only: field.options.iter().any(is_source),
             is_packed: is_repeated && is_number && flag(&field.options, "packed").unwrap_or(self.is_proto3),
             has_presence: !is_repeated
                 && (!self.is_proto3 || is_message || field.label.is_some() || field.oneof.is_some()),

@@ -71,6 +71,9 @@ impl Protobuf {
             check::file(&file)?;
         }
         let stored = print::text(&file, Form::Stored)?;
+        if is_strict {
+            check::text(text, &stored)?;
+        }
         let (pool, linked, imported_declarations) = link(&mut file)?;
         if let Some(flaw) = linked.flaw.filter(|_| is_strict) {
             return Err(flaw);
@@ -87,7 +90,14 @@ impl Protobuf {
             parse::file(printed, &mut Budget::new(PROTO_DECLARATIONS_MAX - imported_declarations))
                 .map_err(|error| error.within("the schema cannot be stored as text"))?;
         }
-        let texts = Texts { stored, identity: normalized.clone() + &lost_order, normalized };
+        let mut identity = normalized.clone();
+        if options.has_source_only {
+            // A serializer's descriptor lacks them.
+            options.omits_source_only = true;
+            normalize::file(&mut file, &mut options);
+            identity = print::text(&file, Form::Normalized)?;
+        }
+        let texts = Texts { stored, identity: identity + &lost_order, normalized };
         Ok((Self { package: file.package, pool, messages: linked.messages, encoded }, texts))
     }
 

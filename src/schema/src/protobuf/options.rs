@@ -26,11 +26,20 @@ pub(super) struct Options<'a> {
     pub pool: &'a Pool,
     pub steps: Budget,
     values: Budget,
+    /// Whether decoding leaves out the options with `RETENTION_SOURCE`, and whether it has met one.
+    pub omits_source_only: bool,
+    pub has_source_only: bool,
 }
 
 impl<'a> Options<'a> {
     pub fn new(pool: &'a Pool) -> Self {
-        Self { pool, steps: Budget::new(PROTO_LOOKUP_STEPS_MAX), values: Budget::new(8 * PROTO_DECLARATIONS_MAX) }
+        Self {
+            pool,
+            steps: Budget::new(PROTO_LOOKUP_STEPS_MAX),
+            values: Budget::new(8 * PROTO_DECLARATIONS_MAX),
+            omits_source_only: false,
+            has_source_only: false,
+        }
     }
 
     /// A file that defines such a message itself does not change the standard options.
@@ -115,6 +124,10 @@ impl<'a> Options<'a> {
         let mut fields = Vec::new();
         for (number, run) in index.runs() {
             let Some(field) = self.pool.field(message, number) else { continue };
+            self.has_source_only |= field.is_source_only;
+            if field.is_source_only && self.omits_source_only {
+                continue;
+            }
             let mut values = Vec::new();
             run.for_each(field, |raw| {
                 self.spend(&field.name)?;

@@ -315,14 +315,20 @@ impl Parser<'_> {
             _ if self.input.is_at_string() => return self.input.bytes().map(Value::Bytes),
             _ => return self.input.word().map(Value::Word),
         };
-        let mut members = Vec::new();
+        let (mut members, mut count_max) = (Vec::new(), usize::MAX);
         self.enclosed(brackets, |parser| {
+            // protoc joins the lines first, so the comment takes all later members along.
+            if parser.input.take_hash_comment() {
+                count_max = count_max.min(members.len());
+                return Ok(());
+            }
             let name = parser.member_name()?;
             parser.input.take(b':');
             members.push((name, parser.value()?));
             _ = parser.input.take(b',') || parser.input.take(b';');
             Ok(())
         })?;
+        members.truncate(count_max);
         Ok(Value::Message(members))
     }
 

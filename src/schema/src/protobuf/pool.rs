@@ -67,6 +67,8 @@ pub(super) struct FieldType {
     pub oneof: Option<usize>,
     pub is_group: bool,
     pub is_packed: bool,
+    /// As an option, it is left out of the descriptors in generated code.
+    pub is_source_only: bool,
     pub has_presence: bool,
 }
 

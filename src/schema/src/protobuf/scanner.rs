@@ -47,6 +47,15 @@ impl<'a> Scanner<'a> {
         is_next
     }
 
+    /// Skips a comment of Protobuf's text format, if one is next.
+    pub fn take_hash_comment(&mut self) -> bool {
+        let is_next = self.peek() == Some(b'#');
+        if is_next {
+            self.advance(self.rest.find('\n').unwrap_or(self.rest.len()));
+        }
+        is_next
+    }
+
     pub fn expect(&mut self, symbol: u8) -> Result<()> {
         if self.take(symbol) { Ok(()) } else { Err(self.expected(format_args!("'{}'", char::from(symbol)))) }
     }

@@ -95,6 +95,34 @@ fn a_descriptor_has_the_identity_of_its_text() {
     }
 }
 
+/// The verdicts are those of protoc 35.1, except that it compiles a file of comments to an empty one.
+#[test]
+fn what_protoc_refuses_or_reads_as_nothing_is_refused_by_its_cause() {
+    for (text, cause) in [
+        ("// An order\rmessage Order {}\r", "CR"),
+        ("message A {} // the first\rmessage B {}\r", "CR"),
+        ("// nothing\n", "declares nothing"),
+        ("message A { reserved 'a'; optional int32 a = 1; }", "reserved name 'a'"),
+        ("enum E { reserved 'A'; A = 0; }", "reserved name 'A'"),
+        ("enum E { A = 0; } message M { optional E e = 1 [default = B]; }", "no value of its enum"),
+    ] {
+        assert_refused(Format::Protobuf, text, cause);
+    }
+    assert_eq!(parse(Format::Protobuf, "message A {}\rmessage B {}").message_names(), ["A", "B"]);
+}
+
+#[test]
+fn options_that_a_generated_descriptor_lacks_are_no_part_of_the_identity() {
+    let with = |option: &str| {
+        let head = "import 'google/protobuf/descriptor.proto'; message O { optional int32 a = 1; optional int32 b = 2; } \
+            extend google.protobuf.MessageOptions { optional O o = 50000; optional int32 s = 50001 [retention = RETENTION_SOURCE]; }";
+        parse(Format::Protobuf, &format!("{head} message M {{ {option} }}"))
+    };
+    let (source_only, plain) = (with("option (s) = 1;"), with(""));
+    assert!(source_only.identity() == plain.identity() && source_only.normalized() != plain.normalized());
+    assert_eq!(with("option (o) = { a: 1 # one\n b: 2 };").identity(), with("option (o).a = 1;").identity());
+}
+
 #[test]
 fn an_undefined_option_is_kept() {
     assert!(
