@@ -3,7 +3,7 @@
 use super::link::Link;
 use super::refusals::Refusals;
 use super::{Cause, Node, PeerError, Traffic, before, sasl};
-use corelog_base::Instant;
+use corelog_base::{Instant, Uuid};
 use corelog_protocol::{ApiKey, Message, Request, Str};
 use corelog_ring::{clock, net};
 use corelog_security::outbound::Credentials;
@@ -26,6 +26,8 @@ pub struct ConnectionOptions {
     pub client_id: Str,
     /// `socket.connection.setup.timeout.ms`.
     pub setup_timeout: Duration,
+    /// Proves to a broker that the connection is from one, since no response to a client contains it. Otherwise zero.
+    pub incarnation_id: Uuid,
     /// TLS and SASL.
     pub credentials: Arc<Credentials>,
 }
@@ -217,7 +219,7 @@ impl Connection {
             Some(config) => Transport::Tls(TlsStream::connect(stream, config, &self.node.host).await?),
             None => Transport::Plain(stream),
         };
-        Link::negotiate(transport, self.options.client_id.clone(), self.traffic.clone()).await
+        Link::negotiate(transport, &self.options, self.traffic.clone()).await
     }
 }
 

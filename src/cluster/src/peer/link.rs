@@ -1,10 +1,11 @@
 //! One open socket to a node: framing, correlation ids, and the versions that the node supports.
 
-use super::Traffic;
 use super::error::Cause;
+use super::{ConnectionOptions, Traffic};
 use bytes::Bytes;
-use corelog_base::ErrorCode;
-use corelog_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
+use corelog_base::{ErrorCode, Uuid};
+use corelog_protocol::messages::extended::ApiVersionsResponse;
+use corelog_protocol::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader, extended};
 use corelog_protocol::{ApiKey, Decoder, Encoder, Message, Request, Str};
 use corelog_ring::{clock, runtime};
 use corelog_security::transport::Transport;
@@ -36,6 +37,7 @@ pub(super) struct Link {
     transport: Transport,
     assembler: Assembler,
     client_id: Str,
+    incarnation_id: Uuid,
     correlation_id: i32,
     /// Requests that have no response yet.
     in_flight: i32,
@@ -50,14 +52,15 @@ impl Link {
     /// Asks the node for its versions.
     pub(super) async fn negotiate(
         transport: Transport,
-        client_id: Str,
+        options: &ConnectionOptions,
         traffic: Rc<Cell<Traffic>>,
     ) -> Result<Self, Cause> {
         let assembler = Assembler::new(FIRST_RESPONSE_BYTES_MAX, LARGE_RESPONSE_BYTES);
         let mut link = Self {
             transport,
             assembler,
-            client_id,
+            client_id: options.client_id.clone(),
+            incarnation_id: options.incarnation_id,
             correlation_id: 0,
             in_flight: 0,
             round_trip_time: Duration::MAX,
@@ -75,8 +78,15 @@ impl Link {
 
     /// Exchanges ApiVersions, which a node answers at once.
     pub(super) async fn probe(&mut self) -> Result<ApiVersionsResponse, Cause> {
+        let ApiVersionsRequest { client_software_name, client_software_version } = api_versions_request();
+        let request = extended::ApiVersionsRequest {
+            client_software_name,
+            client_software_version,
+            sender_incarnation_id: self.incarnation_id,
+            ..Default::default()
+        };
         let sent = clock::mono();
-        let response = self.exchange(&api_versions_request(), API_VERSIONS_VERSION).await?;
+        let response = self.exchange(&request, API_VERSIONS_VERSION).await?;
         self.round_trip_time = self.round_trip_time.min(clock::mono().since(sent));
         Ok(response)
     }

@@ -94,7 +94,12 @@ fn ok(id: &[u8], bytes: usize) -> Reaction {
 }
 
 fn options() -> ConnectionOptions {
-    ConnectionOptions { client_id: "test".into(), setup_timeout: LONG, credentials: Arc::default() }
+    ConnectionOptions {
+        client_id: "test".into(),
+        setup_timeout: LONG,
+        incarnation_id: Default::default(),
+        credentials: Arc::default(),
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use super::RequestContext;
 use super::table::ReplyFuture;
 use crate::shard::Shard;
-use corelog_base::{ErrorCode, Instant};
+use corelog_base::{ErrorCode, Instant, Uuid};
 use corelog_protocol::{ApiKey, Message};
 use corelog_ring::clock;
 use corelog_security::Principal;
@@ -23,6 +23,8 @@ pub struct Throttle {
     paused_until: Cell<Option<Instant>>,
     /// It has been paused for whatever its earlier fetches owed.
     has_fetched: Cell<bool>,
+    /// What the connection has sent to prove that it is from a broker.
+    pub incarnation_id: Cell<Uuid>,
 }
 
 /// Buckets, and what they were looked up for.
@@ -110,6 +112,13 @@ impl RequestContext {
         self.connection.security_protocol.uses_sasl() && self.connection.principal.borrow().is_anonymous()
     }
 
+    /// Whether the connection is from another broker. No quota applies to it: a service sends the records of many users, and has
+    /// charged each of them.
+    pub(super) fn has_broker_proof(&self) -> bool {
+        let id = self.connection.throttle.incarnation_id.get();
+        id != Uuid::ZERO && self.shard.with_image(|image| image.brokers().any(|broker| broker.incarnation_id == id))
+    }
+
     fn bucket(&self, quota_type: QuotaType) -> Option<Arc<Bucket>> {
         self.with_bucket(quota_type, Arc::clone)
     }
@@ -117,7 +126,7 @@ impl RequestContext {
     /// Without a clone: all cores would write to the bucket's reference count.
     fn with_bucket<T>(&self, quota_type: QuotaType, apply: impl FnOnce(&Arc<Bucket>) -> T) -> Option<T> {
         let quotas = &self.shard.shared.quotas;
-        let version = quotas.version().filter(|_| !self.connection.is_node)?;
+        let version = quotas.version().filter(|_| !self.connection.is_node && !self.has_broker_proof())?;
         let (principal, client_id) = (self.connection.principal.borrow(), self.client_id());
         let mut resolved = self.connection.throttle.resolved.borrow_mut();
         resolved.take_if(|it| it.version != version || it.principal != *principal || *it.client_id != *client_id);

@@ -6,6 +6,7 @@ use crate::shard::fetch_session::Session;
 use crate::shard::placement::affinity::CoreAffinity;
 use crate::shard::security::connection_limits::Permit;
 use crate::shard::{Shard, ShardIndex};
+use corelog_base::Uuid;
 use corelog_config::SecurityProtocol;
 use corelog_ring::mailbox::{self, Receiver, Sender};
 use corelog_security::transport::DetachedTransport;
@@ -22,6 +23,7 @@ pub struct Moved {
     listener: Arc<str>,
     peer: SocketAddr,
     software: Option<(String, String)>,
+    incarnation_id: Uuid,
     principal: Principal,
     security_protocol: SecurityProtocol,
     sasl: Option<sasl::Session>,
@@ -61,6 +63,7 @@ impl Moved {
             listener: info.listener.clone(),
             peer: info.peer,
             software: info.software.borrow().clone(),
+            incarnation_id: info.throttle.incarnation_id.get(),
             principal: info.principal.borrow().clone(),
             security_protocol: info.security_protocol,
             sasl: info.sasl.as_ref().map(|own| own.replace_with(|own| sasl::Session::new(own.listener.clone()))),
@@ -79,6 +82,7 @@ impl Moved {
             traffic: Traffic::arrived(session),
             ..ConnectionInfo::new(self.listener, self.peer, self.security_protocol, self.principal)
         };
+        info.throttle.incarnation_id.set(self.incarnation_id);
         (self.detached, info, self.stay, self.permit)
     }
 }

@@ -32,7 +32,15 @@ struct Host {
 impl QuorumHost for Host {
     fn connection(&self, node: Node) -> Connection {
         let setup_timeout = Duration::from_secs(10);
-        Connection::new(node, ConnectionOptions { client_id: "".into(), setup_timeout, credentials: Arc::default() })
+        Connection::new(
+            node,
+            ConnectionOptions {
+                client_id: "".into(),
+                setup_timeout,
+                incarnation_id: Default::default(),
+                credentials: Arc::default(),
+            },
+        )
     }
 
     fn leader_changed(&self, _: Result<&Node, &str>) {}

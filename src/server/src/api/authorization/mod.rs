@@ -115,11 +115,13 @@ impl RequestContext {
         self.shard.shared.config.authorizer.is_some() && !self.connection.is_node
     }
 
-    /// Whether the client is this node, or has the client id of another broker and CLUSTER_ACTION.
+    /// Whether the client is this node, or another broker with CLUSTER_ACTION. Only while brokers of an older release are
+    /// registered, whose connections carry no proof, a broker's client id is enough.
     pub(super) fn is_from_broker(&self) -> bool {
         let may_act = |it: Authorizer<'_>| it.allows(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
-        self.connection.is_node
-            || self.client_id().starts_with("broker-") && self.with_authorizer(may_act).unwrap_or(true)
+        let has_older = || self.shard.with_image(|image| image.brokers().any(|it| !it.hands_over()));
+        let is_broker = || self.has_broker_proof() || self.client_id().starts_with("broker-") && has_older();
+        self.connection.is_node || is_broker() && self.with_authorizer(may_act).unwrap_or(true)
     }
 
     /// The client, for checks that a coordinator makes later; `None` without an authorizer.

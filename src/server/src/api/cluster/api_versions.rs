@@ -35,6 +35,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         *ctx.connection.software.borrow_mut() = Some(software.map(|text| ClientAttributes::shortened(text)).into());
         ctx.connection.count_software(&ctx.shard);
     }
+    ctx.connection.throttle.incarnation_id.set(request.sender_incarnation_id);
     let mut response = answer(&ctx);
     ctx.throttle(&mut response);
     send(&response, ctx.api_version)

@@ -132,6 +132,7 @@ fn connection_options(shared: &SharedServices, purpose: &str, credentials: &Arc<
     ConnectionOptions {
         client_id: format!("broker-{}-{purpose}", shared.identity.node_id.0).into(),
         setup_timeout: Duration::from_millis(setup_timeout_ms),
+        incarnation_id: shared.identity.incarnation_id,
         credentials: credentials.clone(),
     }
 }
