@@ -26,16 +26,18 @@ pub(super) struct DeadLetterBatch {
     pub end: Offset,
     /// `max.message.bytes` of the dead-letter topic.
     pub bytes_max: usize,
+    /// At least 1.
+    pub count_max: usize,
     pub now: TimestampMs,
 }
 
 impl DeadLetterBatch {
-    /// Returns a batch with at least the first letter, and the offset before which it has all. Decompresses.
-    pub(super) fn build(&self) -> (Bytes, Offset) {
-        let (mut copies, end) = self.copies();
+    /// Returns a batch with at least the first letter, its count of letters, and the offset before which it has all. Decompresses.
+    pub(super) fn build(&self) -> (Bytes, usize, Offset) {
+        let (mut copies, mut end) = self.copies();
         let (mut batch, partition) = (BatchBuilder::new(Offset::ZERO), self.source.partition.to_string());
         let all = self.letters.iter().flat_map(|it| (it.first.0..=it.last.0).map(move |offset| (Offset(offset), it)));
-        for (offset, letter) in all.take_while(|(offset, _)| *offset < end) {
+        for (offset, letter) in all.take_while(move |(offset, _)| *offset < end) {
             let (offset_text, count) = (offset.to_string(), letter.delivery_count.to_string());
             let cause = match letter.was_rejected {
                 true => "Offset rejected by client.",
@@ -52,13 +54,16 @@ impl DeadLetterBatch {
             let bare = RECORD_OVERHEAD + headers.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>();
             let copy =
                 copies.remove(&offset).filter(|it| HEADER_LEN + bare + size(it) <= self.bytes_max).unwrap_or_default();
-            if !batch.is_empty() && batch.size() + bare + size(&copy) > self.bytes_max {
-                return (batch.build(), offset);
+            let is_full = batch.size() + bare + size(&copy) > self.bytes_max || batch.count() >= self.count_max;
+            if !batch.is_empty() && is_full {
+                end = offset;
+                break;
             }
             let headers = headers.map(|(name, text)| (name, Some(text.as_bytes())));
             batch.append(self.now, copy[0].as_deref(), copy[1].as_deref(), &headers);
         }
-        (batch.build(), end)
+        let count = batch.count();
+        (batch.build(), count, end)
     }
 
     /// The originals of the letters before the returned offset. Those that are compacted away or unreadable are missing.

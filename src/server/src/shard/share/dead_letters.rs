@@ -41,6 +41,9 @@ enum WriteError {
     NotEnabled,
     #[error("the topic refuses them: {0}")]
     Refused(ErrorCode),
+    /// At least one of a batch with so many, which ends before `end`.
+    #[error("the topic refuses them: {code}")]
+    RefusedRecord { code: ErrorCode, count: usize, end: Offset },
     /// The only kind that is retried.
     #[error(transparent)]
     Unavailable(RequestError),
@@ -50,14 +53,9 @@ impl<E: Into<RequestError>> From<E> for WriteError {
     fn from(error: E) -> Self {
         use ErrorCode::*;
         match error.into() {
-            RequestError::Refused(
-                code @ (InvalidRecord
-                | MessageTooLarge
-                | RecordListTooLarge
-                | InvalidTopicException
-                | PolicyViolation
-                | TopicAuthorizationFailed),
-            ) => Self::Refused(code),
+            RequestError::Refused(code @ (InvalidTopicException | PolicyViolation | TopicAuthorizationFailed)) => {
+                Self::Refused(code)
+            }
             other => Self::Unavailable(other),
         }
     }
@@ -72,9 +70,18 @@ pub(super) fn write_due_dead_letters(shard: &Rc<Shard>, queue: &Rc<Queue>) {
 
 async fn archive_all(shard: Rc<Shard>, queue: Rc<Queue>) {
     let (mut failures, stats, group) = (0, &shard.stats.share, &*queue.key.group);
+    // It shrinks until a refused letter is alone in its batch.
+    let (mut count_max, mut has_logged) = (usize::MAX, false);
     while let Some(letters) = queue.with(|share| Vec::from_iter(share.dead_letters())).filter(|it| !it.is_empty()) {
-        let (end, is_written) = match write_batch(&shard, &queue, &letters).await {
-            Ok(end) => (end, true),
+        let (end, is_written) = match write_batch(&shard, &queue, &letters, count_max).await {
+            Ok(end) => {
+                count_max = count_max.saturating_mul(2);
+                (end, true)
+            }
+            Err(WriteError::RefusedRecord { count: count @ 2.., .. }) => {
+                count_max = count / 2;
+                continue;
+            }
             Err(WriteError::Unavailable(error)) => {
                 failures += 1;
                 if failures % BACKOFF_STEPS_MAX == 0 {
@@ -84,10 +91,13 @@ async fn archive_all(shard: Rc<Shard>, queue: Rc<Queue>) {
                 continue;
             }
             Err(error) => {
-                let partition = shard.partition(&queue.id()).map(|it| it.name.to_string());
-                let (first, last) = (letters[0].first.0, letters[letters.len() - 1].last.0);
-                tracing::error!(group, partition, first, last, "archiving records without dead letters: {error}");
-                (ALL_OFFSETS, false)
+                let end = if let WriteError::RefusedRecord { end, .. } = error { end } else { ALL_OFFSETS };
+                if !std::mem::replace(&mut has_logged, true) {
+                    let partition = shard.partition(&queue.id()).map(|it| it.name.to_string());
+                    let (first, last) = (letters[0].first.0, letters[letters.len() - 1].last.0.min(end.0 - 1));
+                    tracing::error!(group, partition, first, last, "archiving records without dead letters: {error}");
+                }
+                (end, false)
             }
         };
         failures = 0;
@@ -108,7 +118,12 @@ async fn archive_all(shard: Rc<Shard>, queue: Rc<Queue>) {
 }
 
 /// Returns the offset before which all `letters` are written.
-async fn write_batch(shard: &Rc<Shard>, queue: &Queue, letters: &[DeadLetters]) -> Result<Offset, WriteError> {
+async fn write_batch(
+    shard: &Rc<Shard>,
+    queue: &Queue,
+    letters: &[DeadLetters],
+    count_max: usize,
+) -> Result<Offset, WriteError> {
     let settings = share_settings(shard, &queue.key.group);
     let name = settings.dead_letter_topic.as_deref().ok_or(WriteError::TurnedOff)?;
     let (destination, bytes_max) = find_destination(shard, name, queue.key.partition).await?;
@@ -121,13 +136,17 @@ async fn write_batch(shard: &Rc<Shard>, queue: &Queue, letters: &[DeadLetters]) 
         false => (Bytes::new(), ALL_OFFSETS),
     };
     let (group, now) = (queue.key.group.clone(), shard.now().wall);
-    let batch = DeadLetterBatch { group, source, letters: letters.to_vec(), originals, end, bytes_max, now };
-    let (batch, end) = runtime::blocking_for_requests(move || batch.build()).await;
+    let batch = DeadLetterBatch { group, source, letters: letters.to_vec(), originals, end, bytes_max, count_max, now };
+    let (batch, count, end) = runtime::blocking_for_requests(move || batch.build()).await;
     let appended = leader.append(batch).await;
     let counts = DeadLetterCounts { records: 0, produces: 1, produces_failed: appended.is_err().into() };
     shard.stats.share.count_dead_letters(&queue.key.group, counts);
-    appended?;
-    Ok(end)
+    match appended {
+        Err(RequestError::Refused(
+            code @ (ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge),
+        )) => Err(WriteError::RefusedRecord { code, count, end }),
+        other => Ok(other.map(|_| end)?),
+    }
 }
 
 /// The partition of the dead-letter topic, and its `max.message.bytes`. No ACL applies, so the prefix and the topic's
