@@ -67,7 +67,11 @@ fn advice(node: &Handle) -> String {
     let hold = node.recovery_hold(ADVICE_TIMEOUT).map(
         |it| serde_json::json!({ "logs": it.logs, "bytes": it.bytes, "deleted_for_space": it.has_deleted_for_space }),
     );
-    serde_json::json!({ "disks": disks, "tolerates_short_timeouts": tolerates_short_timeouts, "recovery_hold": hold })
+    let inactive_keys =
+        Vec::from_iter(node.inactive_keys(ADVICE_TIMEOUT).iter().map(|it| [it.key.clone(), it.cause(), it.remedy()]));
+    serde_json::json!({
+        "disks": disks, "tolerates_short_timeouts": tolerates_short_timeouts, "recovery_hold": hold, "inactive_keys": inactive_keys
+    })
         .to_string()
 }
 

@@ -6,6 +6,7 @@
 pub mod delta;
 pub mod features;
 pub mod image;
+pub mod inactive_keys;
 pub mod loader;
 pub mod record;
 pub mod recovery;

@@ -10,7 +10,9 @@ from harness import clients
 from harness.admin import SET, incremental_alter
 from harness.cluster import CORELOG, JAVA
 from harness.cluster_admin import wait_for
+from harness.console import produce
 from harness.observe import metric
+from harness.process import run
 from harness.share import share
 from harness.tools import ours
 from harness.wire import Connection
@@ -149,3 +151,32 @@ def test_a_dead_letter_waits_for_its_topic_and_a_java_leader_completes_it(cluste
     cluster.wait_for_leader("dlq.away", 2)
     assert session(cluster, "waiting", until=lambda _: cluster.high_watermark("dlq.away")) == []
     assert [(it["message"], it["value"]) for it in letters(cluster, "dlq.away", 1)] == [(REJECTED, b"kept")]
+
+
+@pytest.mark.corelog
+@pytest.mark.parametrize("leader", [1, 2], ids=["local", "remote"])
+def test_a_refused_dead_letter_takes_no_other_along(cluster, leader):
+    name, dropped = f"keyless{leader}", lambda: metric(cluster[1], "corelog_share_dead_letters_dropped_total")
+    cluster.create_topic(f"dlq.{name}", [[leader]], cleanup_policy="compact", **ENABLED)
+    prepare(cluster, name, f"dlq.{name}")
+    keyless, before = (0, 17, 18, 49), dropped()
+    produce(cluster[1], name, [b"v"], key=None)
+    for n in range(1, 50):
+        produce(cluster[1], name, [b"v"], key=None if n in keyless else b"%d" % n)
+    session(cluster, name, REJECT, until=lambda acquired: acquired and acquired[-1]["LastOffset"] == 49)
+    assert [int(it["key"]) for it in letters(cluster, f"dlq.{name}", 46)] == [n for n in range(50) if n not in keyless]
+    wait_for(lambda: dropped() == before + 4, "the four are counted")
+
+
+@pytest.mark.corelog
+def test_the_command_the_log_and_doctor_name_the_feature_that_a_key_waits_for(make_cluster):
+    [node] = make_cluster(CORELOG, controllers=[CORELOG], errors_deadletterqueue_topic_name_prefix="dead.").start().brokers
+    remedy, key = "corelog features --bootstrap-server HOST:PORT upgrade --feature share.version=2", "errors.deadletterqueue.topic.name"
+    configure = lambda: ours("configs", "--bootstrap-server", node.address, "--alter", "--group", "g", "--add-config", f"{key}=dead.g")
+    doctor = lambda: run([node.program, "doctor", "--config", node.file], check=False, timeout=90).out
+    answer = configure()
+    assert answer.code == 0 and remedy in answer.err
+    wait_for(lambda: all(f"{it} has no effect" in node.log.read_text() for it in (key, f"{key}.prefix")), "the warnings")
+    assert doctor().count(remedy) == 2
+    assert ours(*remedy.replace("HOST:PORT", node.address).split()[1:]).code == 0
+    wait_for(lambda: remedy not in doctor() + configure().err, "the keys act")

@@ -1,4 +1,5 @@
-//! What only the running node knows: what fills its disks and how fast, what a recovery holds, and the releases of the other nodes.
+//! What only the running node knows: what fills its disks and how fast, what a recovery holds, the keys that wait for a
+//! feature, and the releases of the other nodes.
 
 use super::Report;
 use corelog_config::Config;
@@ -31,6 +32,10 @@ pub fn add_advice(report: &mut Report, config: &Config) {
         };
         let now = format!("retention spares {} bytes in {} log(s) of this node{loss}", hold["bytes"], hold["logs"]);
         report.note("recovery", "hold", &now, "run corelog accept-recovery");
+    }
+    for inactive in advice["inactive_keys"].as_array().into_iter().flatten() {
+        let [key, cause, remedy] = [0, 1, 2].map(|index| inactive[index].as_str().unwrap_or_default());
+        report.note("features", key, cause, remedy);
     }
     // A note, so that an upgrade changes no exit code. A session that the operator has chosen gets none.
     let is_in_cluster = config.role.is_member() || config.role.has_controller();

@@ -2,14 +2,17 @@
 
 use super::{ShardProbe, initial_topics, notify};
 use crate::monitor::{DiskWarning, Monitor, RecoveryHold};
+use crate::shard::inactive_keys;
 use crate::shard::maintenance::{BackupError, stage_backup};
 use crate::shard::repair::{OrderError, ReplicaOrder, perform_order};
 use crate::shard::{Ending, Job, Shard, SharedServices};
 use corelog_base::{TimestampMs, TopicPartition, Uuid};
 use corelog_cluster::health::tolerates_short_timeouts;
+use corelog_metadata::inactive_keys::InactiveKey;
 use corelog_protocol::messages::create_topics_request::CreatableTopic;
 use corelog_ring::mailbox::Sender;
 use corelog_ring::runtime;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
@@ -59,6 +62,11 @@ impl Handle {
         let answer =
             self.spawn(async |shard| (Monitor(&shard).disk_warnings().await, tolerates_short_timeouts(&shard.image())));
         answer.recv_timeout(timeout).ok()
+    }
+
+    /// The keys that wait for a feature level. Blocks for at most `timeout`.
+    pub fn inactive_keys(&self, timeout: Duration) -> BTreeSet<InactiveKey> {
+        self.spawn(async |shard| inactive_keys::all(&shard, &shard.image())).recv_timeout(timeout).unwrap_or_default()
     }
 
     /// `None` if no recovery waits to be accepted. Blocks for at most `timeout`.

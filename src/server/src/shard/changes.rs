@@ -120,6 +120,7 @@ impl MetadataWriter {
     pub async fn publish(&self, shard: &Rc<Shard>, image: Arc<MetadataImage>, delta: Arc<MetadataDelta>) {
         let _publishing = self.publishing.lock().await;
         shard.shared.stray_logs.note_deleted_topics(&delta);
+        super::inactive_keys::log_changes(shard, &image, &delta);
         shard.remote.deletion_orders.record(shard, &image, &delta).await;
         // A new topic takes the directory names of a deleted one, but its partitions are on other cores.
         if removal::replaced(&image, &delta).next().is_some() {

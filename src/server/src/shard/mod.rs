@@ -19,6 +19,7 @@ pub mod fetch_session;
 pub mod fetch_watch;
 pub mod hung_disks;
 mod image;
+pub mod inactive_keys;
 mod leader_client;
 mod listener_stats;
 mod local_services;

@@ -172,7 +172,10 @@ impl Call<'_> {
         let changes = self.changes()?;
         let (kind, name) = (self.entities.kind(), self.entities.name().unwrap_or_default().to_owned());
         match kind.resource() {
-            Some(resource) => self.alter_resource(resource, &name, &changes)?,
+            Some(resource) => {
+                self.alter_resource(resource, &name, &changes)?;
+                self.warn_of_inactive_keys(&changes, streams)?;
+            }
             None => self.alter_quotas_or_credentials(&changes)?,
         }
         let plural = kind.name();

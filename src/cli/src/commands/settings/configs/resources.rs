@@ -2,11 +2,14 @@
 
 use super::{Call, Failure};
 use crate::client::ClientError;
+use crate::client::cluster::At;
 use crate::client::configs::{Change, ResourceType, source_name};
 use crate::commands::Streams;
 use crate::commands::print::{json, text};
 use corelog_base::ErrorCode;
 use corelog_base::topic::validate_topic_name;
+use corelog_cluster::peer::api_versions_request;
+use corelog_metadata::inactive_keys::InactiveKey;
 use corelog_protocol::json::Json;
 use corelog_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use std::collections::BTreeSet;
@@ -132,6 +135,21 @@ impl Call<'_> {
             }
         }
         Ok(self.cluster.alter_configs(kind, name, changes)?)
+    }
+
+    /// The change is made, so a broker that does not tell its features is no failure.
+    pub fn warn_of_inactive_keys(&mut self, changes: &[Change], streams: &mut Streams<'_>) -> std::io::Result<()> {
+        let values = || changes.iter().filter_map(|(key, value)| Some((key, value.as_deref()?)));
+        if !values().any(|(key, value)| InactiveKey::of(key, value, |_| 0).is_some()) {
+            return Ok(());
+        }
+        let Ok(answer) = self.cluster.ask(At::Any, &api_versions_request()) else { return Ok(()) };
+        let level_of = |name: &str| {
+            answer.finalized_features.iter().find(|it| it.name == name).map_or(0, |it| it.max_version_level)
+        };
+        values()
+            .filter_map(|(key, value)| InactiveKey::of(key, value, level_of))
+            .try_for_each(|key| writeln!(streams.err, "Warning: {key}"))
     }
 }
 

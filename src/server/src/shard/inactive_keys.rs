@@ -1,0 +1,27 @@
+//! Tells the operator of keys that wait for a feature level.
+
+use super::Shard;
+use corelog_config::ConfigSource;
+use corelog_metadata::inactive_keys::InactiveKey;
+use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
+use std::collections::BTreeSet;
+
+const KINDS: [ResourceType; 3] = [ResourceType::Broker, ResourceType::Group, ResourceType::Topic];
+
+/// Of the properties file, and of all brokers, groups and topics.
+pub fn all(shard: &Shard, image: &MetadataImage) -> BTreeSet<InactiveKey> {
+    let settings = shard.shared.config.settings.all().iter().filter(|it| it.source == ConfigSource::StaticBroker);
+    let given = settings.filter_map(|it| InactiveKey::of(it.key.name, it.text.as_deref()?, |name| image.feature(name)));
+    let resources = KINDS.into_iter().flat_map(|kind| image.configured(kind).map(move |name| (kind, name)));
+    given.chain(resources.flat_map(|(kind, name)| InactiveKey::in_config(image, kind, name))).collect()
+}
+
+/// One line for each key, whatever the number of resources that have it.
+pub(super) fn log_changes(shard: &Shard, image: &MetadataImage, delta: &MetadataDelta) {
+    let changed = delta.changed_configs().filter(|(kind, _)| KINDS.contains(kind));
+    let keys = match delta.features_changed && image.metadata_version() > 0 {
+        true => all(shard, image),
+        false => changed.flat_map(|(kind, name)| InactiveKey::in_config(image, kind, name)).collect(),
+    };
+    keys.iter().for_each(|key| tracing::warn!("{key}"));
+}
