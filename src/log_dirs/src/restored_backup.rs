@@ -1,6 +1,7 @@
 //! The file by which `corelog restore` and `storage take-ownership` have the node's next start record a recovery in the metadata. Blocking.
 
 use corelog_base::TimestampMs;
+use corelog_log::removal::disk;
 use corelog_metadata::{MetadataImage, MetadataRecord, recovery};
 use corelog_protocol::messages::AbortTransactionRecord;
 use corelog_ring::copy::copy_owner;
@@ -35,7 +36,7 @@ impl RestoredBackup {
 
     /// A file that stays only repeats the recovery at the next start.
     pub fn remove(dir: &Path) {
-        if let Err(error) = fs::remove_file(&dir.join(FILE)).and_then(|_| fs::sync_dir(dir)) {
+        if let Err(error) = disk::delete_auxiliary(&dir.join(FILE)).and_then(|_| fs::sync_dir(dir)) {
             tracing::warn!(dir = %dir.display(), %error, "cannot remove {FILE}");
         }
     }

@@ -520,7 +520,9 @@ def test_recorded_compaction_does_not_explain_the_loss_of_the_first_segment_afte
     for key in "first", "second", "third", "fourth":
         write(cluster, "t", **{key: "v" * 600_000})
     cluster.reassign("t", [1, 2])
-    intact = cluster.wait_for_equal_replicas("t")
+    # The leader's last round of compaction may end after the copy, so the replicas need not be equal.
+    intact = wait_for(lambda: b"fourth" in b"".join(it := cluster[2].batches("t")) and it, "the copy")
+    cluster.wait_for_isr("t")
     cluster[2].stop()
     lost = next(file for file in cluster[2].partition_dir("t").glob("*.log") if b"second" in file.read_bytes())
     for file in lost.parent.glob(f"{lost.stem}.*"):

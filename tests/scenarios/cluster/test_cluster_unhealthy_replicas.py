@@ -320,7 +320,7 @@ def test_logs_that_were_damaged_while_their_leader_was_down_are_repaired(make_cl
     for topic, damage in DAMAGE.items():
         damage(segments[topic])
     cluster[1].start()
-    report = health(cluster[1])
+    report = wait_for(lambda: (it := health(cluster[1]))["status"] != "unavailable" and it, "the end of its start")
     faults = {it["partition"]: it["fault"].replace("awaiting_replica", "damaged") for it in report["replica_faults"]}
     expected = {"first-segment-0": "damaged", "middle-log-file-0": "damaged", "malformed-id-0": "unopened"}
     if controller == JAVA:
