@@ -89,6 +89,8 @@ pub struct MqttConfig {
     pub rules: Vec<(Selector, String)>,
     /// `None` is `auto`: only on a node without access control.
     pub allows_anonymous: Option<bool>,
+    /// `corelog.mqtt.v3.close.on.refusal`.
+    pub closes_on_refusal: bool,
     /// The listener whose users log in with a password.
     pub sasl_listener: Option<String>,
     /// Templates of what clients may publish to; empty for no restriction.
@@ -168,6 +170,7 @@ impl MqttConfig {
             partition_levels: items(PARTITION_LEVELS).map(|text| level_rule(text)).collect::<Result<_, _>>()?,
             kafka_retained_filters: items(RETAINED_FILTERS).cloned().collect(),
             proxies: items(PROXIES).map(|text| subnet(text)).collect::<Result<_, _>>()?,
+            closes_on_refusal: settings.flag("corelog.mqtt.v3.close.on.refusal"),
             allows_anonymous: settings.text(ANONYMOUS).and_then(|text| text.parse().ok()),
             sasl_listener: settings.text(SASL_LISTENER).map(str::to_ascii_uppercase),
             publish_filters: templates(settings, PUBLISH_FILTERS)?,

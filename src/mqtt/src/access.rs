@@ -145,10 +145,10 @@ impl Access {
         }
     }
 
-    /// Whether a stored subscription can go on. The ACLs on topics may be in the middle of a change, and each delivery checks them.
-    pub fn may_resume(&self, user: &User, filter: &str, share_name: Option<&str>) -> bool {
-        share_name.is_none() && user.is_within(&self.context.config().subscribe_filters, filter)
-            || self.may_subscribe(user, filter, share_name)
+    /// Whether the templates allow a stored subscription or message. Each delivery checks the ACLs. A denial is audited.
+    pub fn may_resume(&self, user: &User, filter: &str) -> bool {
+        user.is_within(&self.context.config().subscribe_filters, filter)
+            || self.deny(user, Operation::Read, (MQTT_TOPIC, filter))
     }
 
     pub fn may_read(&self, user: &User, topic: TopicIndex) -> bool {

@@ -5,9 +5,9 @@ use crate::stats::{Counts, DropReason};
 use crate::subscribing::Subscribing;
 use crate::topics::Routing;
 use crate::usage::{LogAllowance, UserBudget};
-use corelog_base::BrokerId;
 use corelog_base::services::ServiceKind;
 use corelog_base::state_budget;
+use corelog_base::{BrokerId, Instant};
 use corelog_config::mqtt::MqttConfig;
 use corelog_ring::process;
 use corelog_ring::{clock, runtime};
@@ -24,6 +24,7 @@ use std::time::Duration;
 pub const LISTENER: &str = "corelog.mqtt";
 /// How long a client waits for partitions. It spans the failover after a broker's death.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
+const DROP_LINE_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// MQTT's share of the memory is divided by these. The buffers together take seven and a quarter parts.
 const STATE_PARTS: usize = 4;
@@ -80,6 +81,7 @@ pub struct Context {
     /// For fetched records while they are matched. Subscribers that catch up wait for it.
     pub fetched: Rc<Budget>,
     counts: RefCell<Counts>,
+    next_drop_line: [Cell<Instant>; DropReason::ALL.len()],
     next_id: Cell<u64>,
 }
 
@@ -132,6 +134,7 @@ impl Context {
             outbound_retained: Budget::new(share, bytes),
             fetched: Budget::new(share, bytes),
             counts: RefCell::default(),
+            next_drop_line: Default::default(),
             next_id,
         })
     }
@@ -148,8 +151,17 @@ impl Context {
         self.counts.borrow_mut()
     }
 
+    /// The one place where messages are given up. The log has the core's total, at most once a minute for each reason.
     pub fn count_dropped(&self, reason: DropReason, count: u64) {
-        self.counts().dropped[reason as usize] += count;
+        if count == 0 {
+            return;
+        }
+        let (index, now, mut counts) = (reason as usize, clock::turn_began(), self.counts());
+        counts.dropped[index] += count;
+        if now >= self.next_drop_line[index].get() {
+            self.next_drop_line[index].set(now.plus(DROP_LINE_INTERVAL));
+            tracing::info!(reason = DropReason::ALL[index].1, total = counts.dropped[index], "dropped MQTT messages");
+        }
     }
 
     /// A number that no core of this process gives out again. Divided by the count of cores, it leaves this core.

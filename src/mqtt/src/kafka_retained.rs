@@ -57,18 +57,21 @@ pub async fn run(publishing: Rc<Publishing>, sessions: Rc<Sessions>, fanout: Rc<
 
 impl Copier<'_> {
     /// Returns when the session has to be handed over.
-    async fn hold(&self, fanout: &Fanout, previous: State) -> Result<(), SessionError> {
-        let (context, subscriber, cursors) = (&self.publishing.context, &self.subscriber, previous.cursors());
-        let (filters, mut kept) = (&context.config().kafka_retained_filters, previous.subscriptions);
-        kept.retain(|it| filters.contains(&it.text));
+    async fn hold(&self, fanout: &Fanout, mut previous: State) -> Result<(), SessionError> {
+        let (context, subscriber) = (&self.publishing.context, &self.subscriber);
+        let filters = &context.config().kafka_retained_filters;
+        previous.subscriptions.retain(|it| filters.contains(&it.text));
         let interests = fanout.follow(filters.iter().map(|it| &**it));
-        let resumed = fanout.follow(kept.iter().map(|it| &*it.text));
-        fanout.reach(&interests, &cursors).await?;
-        subscriber.resume(kept, &resumed, cursors);
+        let resumed = fanout.follow(previous.subscriptions.iter().map(|it| &*it.text));
+        let unchecked = fanout.reach(&interests, &mut previous).await?;
+        subscriber.resume(previous, &resumed, &unchecked);
         interests.iter().for_each(|it| _ = subscriber.subscribe(it, BROKER_OPTIONS, &subscriber.unread()));
         subscriber.wakeup.register().await;
         let (mut saved, mut next_save) = (None, clock::mono());
-        while self.sessions.check_owner(self.id).is_ok() && !context.shared.is_stopping.load(Ordering::Relaxed) {
+        while self.sessions.check_owner(self.id).is_ok()
+            && !context.shared.is_stopping.load(Ordering::Relaxed)
+            && !subscriber.is_stale()
+        {
             if clock::mono() >= next_save && saved != Some(self.content()) {
                 (saved, next_save) = (Some(self.content()), clock::mono().plus(SAVE_INTERVAL));
                 self.sessions.clone().save(&subscriber.key, self.id, saved.clone()).await?;

@@ -21,6 +21,8 @@ const RESPONSE_TOPIC: &str = "mqtt.response.topic";
 const CORRELATION_DATA: &str = "mqtt.correlation.data";
 /// Marks a QoS 2 message of a persistent session, so that it can be found after a failover.
 pub const SEQUENCE: &str = "mqtt.sequence";
+/// Of the key and the value. A Kafka client that passes the headers on to a record of its own does not get it right.
+const CHECKSUM: &str = "mqtt.checksum";
 /// Of a retained copy: [`Message::follows`], as a topic id, a partition and an offset.
 const FOLLOWS: &str = "mqtt.follows";
 /// Precedes a user property whose name begins with [`PREFIX`], so that no client can set the broker's headers.
@@ -38,6 +40,8 @@ pub struct Message {
     pub properties: Bytes,
     pub qos: Qos,
     pub retain: bool,
+    /// Its publisher may have to be [verified](Publisher::verified). A retained message gets a checksum in any case.
+    pub needs_checksum: bool,
     pub expires_at: Option<TimestampMs>,
     /// Of a retained copy: its publisher's earlier messages are before this offset, and its own record is not.
     pub follows: Option<Box<(TopicIdPartition, Offset)>>,
@@ -60,7 +64,15 @@ impl<'a> Publisher<'a> {
         self.user.and_then(|user| std::str::from_utf8(user).ok()).unwrap_or_default()
     }
 
-    /// `None` for the record of a Kafka producer.
+    /// As [`Self::of`], if the listener has written these headers for this record.
+    pub fn verified(record: &Record<'a>, may_lack_checksum: bool) -> Option<Self> {
+        let is_right = |stored: &[u8]| {
+            stored == checksum(record.key.unwrap_or_default(), record.value.unwrap_or_default()).as_bytes()
+        };
+        Self::of(record).filter(|_| header(record, CHECKSUM).map_or(may_lack_checksum, is_right))
+    }
+
+    /// What the headers say. `None` if they name no client.
     pub fn of(record: &Record<'a>) -> Option<Self> {
         Some(Self { user: header(record, USER), client_id: header(record, CLIENT_ID)? })
     }
@@ -69,6 +81,10 @@ impl<'a> Publisher<'a> {
 /// The value of a record's first header of this name.
 pub fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
     record.headers.iter().find(|(it, _)| *it == name.as_bytes())?.1
+}
+
+fn checksum(key: &[u8], value: &[u8]) -> String {
+    format!("{:08x}", crc32c::crc32c_append(crc32c::crc32c(key), value))
 }
 
 pub fn is_retained(record: &Record<'_>) -> bool {
@@ -80,7 +96,7 @@ impl Message {
     pub fn new(publish: Publish, route: TopicIndex, now: impl FnOnce() -> TimestampMs) -> Self {
         let Publish { topic, payload, qos, retain, properties, expiry_seconds, .. } = publish;
         let expires_at = expiry_seconds.map(|seconds| TimestampMs(now().0 + i64::from(seconds) * 1000));
-        Self { topic, route, payload, properties, qos, retain, expires_at, follows: None }
+        Self { topic, route, payload, properties, qos, retain, needs_checksum: false, expires_at, follows: None }
     }
 
     /// Copies a record, so that a waiting message does not keep its batch. Headers that MQTT cannot carry are left out.
@@ -93,6 +109,7 @@ impl Message {
             properties,
             qos: Qos::AtLeastOnce,
             retain: false,
+            needs_checksum: false,
             expires_at: None,
             follows: None,
         };
@@ -128,6 +145,7 @@ impl Message {
             .follows
             .as_deref()
             .map(|(id, at)| [&id.topic_id.0[..], &id.partition.to_be_bytes(), &at.0.to_be_bytes()].concat());
+        let checksum = (self.needs_checksum || self.retain).then(|| checksum(self.topic.as_bytes(), &self.payload));
         let own = [
             (QOS, Some(DIGITS[self.qos as usize])),
             (CLIENT_ID, Some(publisher.client_id)),
@@ -136,6 +154,7 @@ impl Message {
             (EXPIRES_AT, expires_at.as_deref().map(str::as_bytes)),
             (SEQUENCE, sequence.as_deref().map(str::as_bytes)),
             (FOLLOWS, follows.as_deref()),
+            (CHECKSUM, checksum.as_deref().map(str::as_bytes)),
         ];
         let mut reader = Reader(&self.properties);
         let properties: Vec<_> =
@@ -240,13 +259,16 @@ mod tests {
             properties: properties.into(),
             qos: Qos::ExactlyOnce,
             retain: true,
+            needs_checksum: false,
             expires_at: Some(TimestampMs(7)),
             follows: Some(Box::new((TopicIdPartition { topic_id: Uuid::ONE, partition: 2 }, Offset(9)))),
         };
         let publisher = Publisher { user: None, client_id: b"c" };
         let batch = message.with_headers(publisher, Some(3), batch);
         assert_eq!(Message::from_record("a", TopicIndex(0), &record(&batch)), message);
-        assert_eq!(Publisher::of(&record(&batch)), Some(publisher));
+        assert_eq!(Publisher::verified(&record(&batch), false), Some(publisher));
+        let answer = Message { payload: "y".into(), ..message }.with_headers(publisher, None, self::batch);
+        assert_eq!(Publisher::verified(&record(&answer), true), None);
     }
 
     #[test]

@@ -15,13 +15,17 @@ pub enum DropReason {
     TooLarge,
     /// A record's key is no topic name or maps to another Kafka topic, or its batch cannot be read.
     InvalidRecord,
-    /// Retention removed a record before a subscriber had read that far.
+    /// Retention removed a record before a subscriber had read that far. Each offset counts once.
     Retention,
+    /// Its log lost it before its subscriber had acknowledged it.
+    Truncated,
+    /// It has QoS 2, and the member of a shared subscription that may have got it has ended without acknowledging it.
+    SessionEnded,
 }
 
 impl DropReason {
     /// All reasons, with their labels in metrics, in the order of their discriminants.
-    pub const ALL: [(Self, &str); 7] = [
+    pub const ALL: [(Self, &str); 9] = [
         (Self::PublishDenied, "publish_denied"),
         (Self::PublishRefused, "publish_refused"),
         (Self::ReadDenied, "read_denied"),
@@ -29,6 +33,8 @@ impl DropReason {
         (Self::TooLarge, "too_large"),
         (Self::InvalidRecord, "invalid_record"),
         (Self::Retention, "retention"),
+        (Self::Truncated, "truncated"),
+        (Self::SessionEnded, "session_ended"),
     ];
 }
 

@@ -399,9 +399,9 @@ def test_what_exceeds_a_limit_is_refused_or_skipped(node):
         assert client.subscribe("small/a", "a/#/b", "/" * 200, "2", "3", "4", "5", "6", "2") == [1, 0x8F, 0x8F, 1, 1, 1, 1, 0x97, 1]
         assert [client.publish("small/a", bytes(size)) for size in (1000, 100, 10)] == [0x97, 0, 0]
         assert client.receive().payload == bytes(10) and dropped(node, "too_large") == 1
-        old.send(old.publish_packet("small/a", bytes(1000)))
-        with pytest.raises(mqtt.Closed):
-            old.expect(PUBACK)
+        refused = dropped(node, "publish_refused")
+        assert [old.publish("small/a", bytes(size), qos) for size, qos in ((1000, 1), (1000, 2), (11, 1))] == [0, 0, 0]
+        assert client.receive().payload == bytes(11) and dropped(node, "publish_refused") == refused + 2
 
 
 def test_the_internal_topics_stay_compacted(node):

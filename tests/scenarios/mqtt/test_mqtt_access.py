@@ -72,6 +72,7 @@ def test_acls_apply_to_the_mapped_topic_and_to_each_delivery(node):
     with Client(node, user="alice") as alice, Client(node, user="bob") as bob, Client(node, user="carol") as carol:
         assert (bob.publish("devices/bob/a"), bob.subscribe("all/a"), alice.publish("devices/alice/secret")) == (DENIED, [DENIED], DENIED)
         assert alice.subscribe("devices/alice/#", "devices/alice/secret", "$share/g/devices/alice/#") == [1, DENIED, DENIED]
+        carol.publish("devices/alice/secret", b"hidden", qos=0)
         carol.publish("devices/alice/secret", b"hidden")
         eventually(lambda: metric(node, "corelog_mqtt_dropped_messages_total", reason="read_denied") == 1, "the denied delivery")
         carol.publish("devices/alice/a", b"open")

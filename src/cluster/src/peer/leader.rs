@@ -1,4 +1,4 @@
-//! The requests with which a node's own services use partitions: ListOffsets, Fetch and Produce (pure).
+//! The requests with which a node's own services use partitions: ListOffsets, OffsetForLeaderEpoch, Fetch and Produce (pure).
 
 use bytes::Bytes;
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
@@ -6,9 +6,11 @@ use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use corelog_protocol::messages::fetch_response::PartitionData;
 use corelog_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use corelog_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use corelog_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use corelog_protocol::messages::{
-    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, ProduceRequest, ProduceResponse,
+    FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochRequest, ProduceRequest,
+    ProduceResponse,
 };
 use corelog_protocol::{Records, Str};
 use corelog_record::FetchedBatches;
@@ -165,6 +167,19 @@ pub fn list_offsets_request(partitions: &[Leader], spec: OffsetSpec, timeout: Du
 pub fn listed_offset(response: &ListOffsetsResponse) -> Result<Offset, ErrorCode> {
     let listed = response.topics.first().and_then(|topic| topic.partitions.first()).ok_or(MISSING)?;
     check(listed.error_code).map(|()| Offset(listed.offset))
+}
+
+/// A consumer's request for partitions of one topic, each with the epoch whose end is wanted.
+pub fn epoch_ends_request(epochs: &[(&Leader, LeaderEpoch)]) -> OffsetForLeaderEpochRequest {
+    let partitions = epochs.iter().map(|(leader, epoch)| OffsetForLeaderPartition {
+        partition: leader.id.partition,
+        current_leader_epoch: leader.epoch.0,
+        leader_epoch: epoch.0,
+    });
+    let topic = epochs
+        .first()
+        .map(|(first, _)| OffsetForLeaderTopic { topic: first.topic.clone(), partitions: partitions.collect() });
+    OffsetForLeaderEpochRequest { replica_id: BrokerId::NONE.0, topics: topic.into_iter().collect() }
 }
 
 /// For partitions of one topic, each with its fetch offset.

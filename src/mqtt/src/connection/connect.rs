@@ -197,6 +197,7 @@ impl Connection {
             session: Session::new(expiry_seconds),
             inbound: RefCell::new(Inbound::new(&context.inbound)),
             outbound: RefCell::new(Outbound::new(context)),
+            withheld: RefCell::default(),
             silent_since: None.into(),
             deadline: None.into(),
             is_waiting: false.into(),

@@ -144,8 +144,12 @@ impl Connection {
             }
             match (reason, ack) {
                 (None, _) => self.fail(&mut inbound, Reason::ServerUnavailable),
-                // Version 3.1.1 cannot refuse a message, and an acknowledgement would say that it is stored.
-                (Some(reason), Some(_)) if is_refused && self.version == Version::V3 => self.fail(&mut inbound, reason),
+                // Version 3.1.1 cannot refuse a message. After a disconnection its client sends it again, before all later ones.
+                (Some(reason), Some(_))
+                    if is_refused && self.version == Version::V3 && self.context().config().closes_on_refusal =>
+                {
+                    self.fail(&mut inbound, reason)
+                }
                 (Some(reason), Some((kind, packet_id))) if inbound.failure.is_none() => {
                     encode::ack(&mut inbound.ready, self.version, kind, packet_id, reason);
                 }

@@ -14,6 +14,7 @@ mod rounds;
 mod session;
 mod socket;
 mod subscribe;
+mod withheld;
 mod write;
 
 pub use clients::Clients;
@@ -71,6 +72,7 @@ struct Connection {
     session: Session,
     inbound: RefCell<Inbound>,
     outbound: RefCell<Outbound>,
+    withheld: RefCell<Vec<withheld::Withheld>>,
     /// When the reader began to wait for the next bytes; `None` while it is busy.
     silent_since: Cell<Option<Instant>>,
     /// Its entry among the deadlines of `clients`.

@@ -152,14 +152,30 @@ fn head_of(delivery: &Delivery, packet_id: u16, is_duplicate: bool) -> PublishHe
 }
 
 impl Connection {
-    /// Takes up what a stored session had in flight. For a message that can no longer be sent, PUBREL frees its id.
-    pub(super) fn resume_deliveries(&self, stored: Vec<(u16, Option<Delivery>)>) {
+    /// Takes up what a stored session had in flight: each packet id with what was stored, and what the log has for it.
+    pub(super) fn resume_deliveries(
+        self: &Rc<Self>,
+        stored: impl Iterator<Item = (u16, Option<SavedDelivery>, Option<Delivery>)>,
+    ) {
         let mut listed = Vec::new();
-        for (packet_id, delivery) in stored {
+        for (packet_id, saved, mut delivery) in stored {
             if packet_id == 0 {
                 listed.extend(delivery.map(Delivery::placed));
-            } else {
-                let delivery = delivery.filter(|delivery| self.obstacle(delivery).is_none());
+                continue;
+            }
+            match delivery.as_ref().and_then(|it| Some((self.obstacle(it)?, it))) {
+                Some((DropReason::ReadDenied, it)) => {
+                    self.withhold(packet_id, it.saved(), Some(it.message.route));
+                    continue;
+                }
+                Some((reason, _)) => {
+                    self.context().count_dropped(reason, 1);
+                    delivery = None;
+                }
+                None => {}
+            }
+            // For a QoS 2 message that can no longer be sent, PUBREL frees its id. With QoS 1 the client keeps none.
+            if delivery.is_some() || saved.is_none_or(|it| it.qos == Qos::ExactlyOnce) {
                 self.outbound.borrow_mut().push(packet_id, delivery, Some(0), true);
             }
         }
@@ -238,8 +254,10 @@ impl Connection {
                     return self.close(End::ByServer(Reason::NotAuthorized));
                 }
                 _ if exactly_once_ticket(&delivery).is_some_and(|ticket| !self.take_ticket(ticket)) => {}
+                Some(DropReason::ReadDenied) if self.keep_denied(&delivery) => {}
                 Some(reason) => {
-                    self.context().count_dropped(reason, 1);
+                    // One without a topic stands in for a message that is counted already.
+                    self.context().count_dropped(reason, (!delivery.message.topic.is_empty()).into());
                     outbound.finish(&delivery);
                 }
                 None if delivery.qos == Qos::AtMostOnce => {
@@ -267,8 +285,11 @@ impl Connection {
     }
 
     fn begin_delivery(self: &Rc<Self>, outbound: &mut Outbound, out: &mut Output, delivery: Delivery) {
-        let (packet_id, save) =
-            (outbound.next_id(), if delivery.qos == Qos::ExactlyOnce { self.save_soon() } else { 0 });
+        let mut packet_id = outbound.next_id();
+        while self.withheld.borrow().iter().any(|it| it.packet_id == packet_id) {
+            packet_id = outbound.next_id();
+        }
+        let save = if delivery.qos == Qos::ExactlyOnce { self.save_soon() } else { 0 };
         let send_after = (save > 0 || outbound.unsent > 0).then_some(save);
         if send_after.is_none() {
             self.write_publish(out, &delivery, packet_id, false);

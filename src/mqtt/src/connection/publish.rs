@@ -72,7 +72,8 @@ impl Connection {
         {
             Err(Reason::Success)
         } else if self.clients.access.may_publish(&self.user, &publish.topic, route) {
-            Ok(Message::new(publish, route, || clock::now().wall))
+            let needs_checksum = self.is_bridge || self.subscriber.has_had_no_local();
+            Ok(Message { needs_checksum, ..Message::new(publish, route, || clock::now().wall) })
         } else {
             context.count_dropped(DropReason::PublishDenied, 1);
             Err(Reason::NotAuthorized)

@@ -7,11 +7,11 @@ use super::{Connection, End, clients, publish};
 use crate::buffers::GUARANTEED_BYTES;
 use crate::codec::Reason;
 use crate::context::{Unavailable, until};
-use crate::delivery;
-use crate::sessions::{Content, OpenRequest, Sessions, State, Will};
-use crate::topics::{filter_of, share_name};
+use crate::delivery::{self, Delivery};
+use crate::sessions::{Content, OpenRequest, SavedDelivery, Sessions, State, Will};
+use crate::topics::{Trie, filter_of, share_name};
 use crate::usage::subscription_bytes;
-use corelog_base::Instant;
+use corelog_base::{Instant, TopicIdPartition};
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
@@ -56,6 +56,11 @@ impl Session {
     }
 }
 
+fn filters_of(state: &State) -> impl Iterator<Item = &str> {
+    let texts = state.subscriptions.iter().map(|it| &*it.text).chain(state.shares.iter().map(|it| &*it.text));
+    texts.filter_map(filter_of)
+}
+
 impl Connection {
     /// Returns whether a session was resumed.
     pub(super) async fn open_session(self: &Rc<Self>, clean_start: bool, will: Option<Box<Will>>) -> Result<bool, End> {
@@ -69,10 +74,17 @@ impl Connection {
             revocation: self.writer.revocation().clone(),
         };
         let open = move |it: Rc<Sessions>| async move { it.open(&key, id, request, clients::fence).await };
-        let previous = context.ask(context.shared.home_core, open).await??.filter(|state| self.may_resume(state));
+        let previous = context.ask(context.shared.home_core, open).await??.filter(|state| self.fits_templates(state));
         let is_resumed = previous.is_some();
         self.session.hold.set(Hold::Claimed);
         if let Some(state) = previous {
+            // A member must be able to take every message. Its ACLs may be in the middle of a change, so the session stays.
+            let may_join = |text: &str| {
+                self.clients.access.may_subscribe(&self.user, filter_of(text).unwrap_or_default(), share_name(text))
+            };
+            if !state.shares.iter().all(|it| may_join(&it.text)) {
+                return Err(End::ByServer(Reason::NotAuthorized));
+            }
             // A client that has given up on this CONNECT waits for the session at its next one.
             let taken_over = until(|| self.closing.get().map(|_| Err(Unavailable.into())));
             or(Box::pin(self.resume(state)), taken_over).await?;
@@ -91,35 +103,57 @@ impl Connection {
     }
 
     /// A session that would lose a subscription begins anew, so that its client knows that it has to subscribe.
-    fn may_resume(&self, state: &State) -> bool {
-        let mut texts = state.subscriptions.iter().map(|it| &*it.text).chain(state.shares.iter().map(|it| &*it.text));
-        texts.all(|text| {
-            filter_of(text).is_some_and(|filter| self.clients.access.may_resume(&self.user, filter, share_name(text)))
-        })
+    fn fits_templates(&self, state: &State) -> bool {
+        filters_of(state).all(|filter| self.clients.access.may_resume(&self.user, filter))
     }
 
-    async fn resume(self: &Rc<Self>, state: State) -> Result<(), End> {
-        let (fanout, cursors) = (&self.clients.fanout, state.cursors());
-        let State { shares, subscriptions, outbound, inbound, .. } = state;
+    async fn resume(self: &Rc<Self>, mut state: State) -> Result<(), End> {
+        let (fanout, inbound) = (&self.clients.fanout, std::mem::take(&mut state.inbound));
         let received = publish::resolve_intents(self.context(), inbound).await?;
         self.inbound.borrow_mut().received.extend(received.into_iter().map(|packet_id| (packet_id, None)));
 
         let (usage, user) = (&self.context().shared.sessions, self.subscriber.key.user());
-        let bytes: usize = subscriptions.iter().map(|it| subscription_bytes(&it.text)).sum();
+        let bytes: usize = state.subscriptions.iter().map(|it| subscription_bytes(&it.text)).sum();
         // Half must fit: a session that once had all of the memory now has its stored state there too.
         if bytes > GUARANTEED_BYTES && !usage.has_room(user, bytes / 2) {
             return Err(End::ByServer(Reason::QuotaExceeded));
         }
         let until_subscribed = usage.reserve(user, bytes);
-        let interests = fanout.follow(subscriptions.iter().map(|it| &*it.text));
-        fanout.reach(&interests, &cursors).await?;
-        let deliveries = delivery::load(fanout, outbound).await?;
-        self.subscriber.resume(subscriptions, &interests, cursors);
+        let interests = fanout.follow(state.subscriptions.iter().map(|it| &*it.text));
+        let unchecked = fanout.reach(&interests, &mut state).await?;
+        let is_unchecked = |it: &SavedDelivery| unchecked.contains(&it.position.partition);
+        let (unreadable, outbound): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut state.outbound).into_iter().partition(|(_, it)| it.as_ref().is_some_and(is_unchecked));
+        let deliveries = self.load(&state, outbound.clone()).await?;
+        self.shares.replace(std::mem::take(&mut state.shares));
+        self.subscriber.resume(state, &interests, &unchecked);
         drop(until_subscribed);
-        self.shares.replace(shares);
-        self.resume_deliveries(deliveries);
+        unreadable
+            .into_iter()
+            .filter_map(|(id, saved)| Some((id, saved?)))
+            .for_each(|(id, it)| self.withhold(id, it, None));
+        self.resume_deliveries(
+            outbound.into_iter().zip(deliveries).map(|((id, saved), (_, loaded))| (id, saved, loaded)),
+        );
         self.context().counts().subscriptions += self.subscription_count() as u64;
         Ok(())
+    }
+
+    /// Reads the session's stored messages. Where no leader epoch shows that a record is still the same, it has to match.
+    async fn load(
+        &self,
+        state: &State,
+        saved: Vec<(u16, Option<SavedDelivery>)>,
+    ) -> Result<Vec<(u16, Option<Delivery>)>, Unavailable> {
+        let mut filters = Trie::default();
+        filters_of(state).filter(|_| !saved.is_empty()).for_each(|filter| _ = filters.insert(filter, ()));
+        let is_wanted = |partition: &TopicIdPartition, name: &str| {
+            let mut matches = false;
+            filters.for_each_match(name, &mut |()| matches = true);
+            // A message that is in flight outlasts its subscription.
+            matches || state.epochs.contains_key(partition) && self.clients.access.may_resume(&self.user, name)
+        };
+        delivery::load(&self.clients.fanout, saved, is_wanted).await
     }
 
     /// Requests a save of the present state, and returns its number. A session that is not persistent needs none.
@@ -195,7 +229,8 @@ impl Connection {
             State { shares: self.shares.borrow().clone(), receive_maximum: self.receive_maximum, ..State::default() };
         if self.session.is_persistent() {
             state.inbound.extend(self.inbound.borrow().received.iter().map(|(id, intent)| (*id, *intent)));
-            state.outbound = self.outbound.borrow().saved();
+            state.outbound.extend(self.withheld.borrow().iter().map(|it| (it.packet_id, Some(it.saved.clone()))));
+            state.outbound.extend(self.outbound.borrow().saved());
             self.subscriber.save(&mut state);
         }
         Content {

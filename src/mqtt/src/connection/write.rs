@@ -2,7 +2,7 @@
 
 use super::socket::Output;
 use super::{Connection, End};
-use crate::codec::encode;
+use crate::codec::{Reason, encode};
 use corelog_ring::runtime;
 use corelog_security::quota::QuotaType;
 use std::future::poll_fn;
@@ -42,6 +42,9 @@ impl Connection {
         is_broken: bool,
         pause: &mut Pause,
     ) -> Poll<(Output, Option<End>)> {
+        if self.subscriber.is_stale() && self.closing.get().is_none() {
+            self.close(End::ByServer(Reason::ServerUnavailable));
+        }
         let has_settled = self.settle(Some(cx));
         let mut out = Output::from(std::mem::take(&mut self.inbound.borrow_mut().ready));
         if self.is_waiting.get() && (has_settled || out.len() > 0) {

@@ -41,7 +41,7 @@ async fn run(subscriber: Rc<Subscriber>) {
     // A new task may start at once, in the middle of its creator's send.
     runtime::let_others_run().await;
     let (fanout, mut timeout, mut memory_pause) = (&subscriber.fanout, READ_TIMEOUT, MEMORY_PAUSE_MIN);
-    while subscriber.is_behind() && subscriber.has_room(2) {
+    while subscriber.is_behind() && subscriber.has_room(2) && !subscriber.is_stale() {
         let refused = subscriber.behind.borrow().values().find_map(|lag| lag.refused);
         if refused.is_some_and(|(position, refused)| !fanout.large_messages.would_admit(position, refused)) {
             runtime::sleep(memory_pause).await;
@@ -139,6 +139,7 @@ impl<'a> Round<'a> {
                 let Ok(plan) = plan.inspect_err(|_| self.give_up(partition)) else { continue };
                 let mut walk = Walk::new(&fanout.context, &fanout.cache, partition, behind[&partition].next);
                 walk.read_bytes_max = (4 * READ_BYTES_MAX).div_ceil(behind.len());
+                walk.counts_removed = true;
                 sources.push(Source { topic, walk, is_complete: plan.end >= offsets.end, plan, next: None });
             }
         }
@@ -211,7 +212,6 @@ impl<'a> Round<'a> {
             let end =
                 planned.map(|it| it.end).or(source.is_complete.then(|| lag.end.rounded_up())).ok_or(Interrupted)?;
             let read = within(self.timeout, walk.next_run(end)).await.and_then(|read| read);
-            self.subscriber.fanout.context.count_dropped(DropReason::Retention, std::mem::take(&mut walk.removed));
             match read {
                 Ok(run) => *next = run,
                 Err(Unavailable) => {
@@ -228,7 +228,9 @@ impl<'a> Round<'a> {
         let Some(lag) = advance(subscriber, partition, run.cursors.start) else { return Ok(false) };
         for (cursor, offset, record, _) in run.records().take_while(|(cursor, ..)| *cursor < lag.end) {
             subscriber.release_held(partition, cursor.offset);
-            let offer = Offer::new(&subscriber.fanout, source.topic, Position { partition, offset }, cursor, record);
+            let mut offer =
+                Offer::new(&subscriber.fanout, source.topic, Position { partition, offset }, cursor, record);
+            offer.may_lack_checksum = subscriber.is_from_older_release.get() && cursor.offset < lag.online_from;
             let (was_offline, mut has_room, mut refused) =
                 (cursor.offset < lag.online_from, subscriber.has_room(1), None);
             let mut is_expired = false;

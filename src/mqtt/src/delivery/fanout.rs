@@ -5,16 +5,16 @@ use super::index::Owner;
 use super::large_messages::LargeMessages;
 use super::offer::Offer;
 use super::subscriber::{Subscriber, Subscription};
-use crate::context::{Context, Unavailable, back_off};
-use crate::log::{self, Cache, Cursor, Cursors, Position, Positions};
+use crate::context::{Context, Unavailable};
+use crate::log::{Cache, Cursor, Cursors, Epochs, FeedState, Position};
 use crate::topics::{TopicIndex, Trie};
 use bytes::Bytes;
 use corelog_base::local::Lock;
-use corelog_base::{IdMap, Offset, TopicIdPartition};
+use corelog_base::{IdMap, LeaderEpoch, Offset, TopicIdPartition};
 use corelog_record::records;
 use corelog_ring::runtime;
 use smallvec::SmallVec;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -43,6 +43,10 @@ pub(super) struct Followed {
     pub topic: TopicIndex,
     /// The subscriptions have been offered their records before these, and will be offered all later ones.
     pub cursors: RefCell<Cursors>,
+    /// Also for the partitions that have had no leader yet, and so have no cursor.
+    pub epochs: RefCell<Epochs>,
+    /// A log has lost records before its cursor. This no longer changes, so its subscribers store the epochs from before that.
+    pub is_truncated: Cell<bool>,
 }
 
 /// A filter whose records this core gets, until it is dropped.
@@ -55,8 +59,15 @@ pub struct Interest {
 /// Records of one partition for one core.
 pub(super) struct Matches {
     pub partition: TopicIdPartition,
+    pub epoch: Option<LeaderEpoch>,
     /// Each with its place, its own offset and its bytes.
     pub records: Vec<(Cursor, Offset, Bytes)>,
+}
+
+impl Interest {
+    pub(super) fn is_truncated(&self) -> bool {
+        self.topics.iter().any(|it| it.is_truncated.get())
+    }
 }
 
 impl Drop for Interest {
@@ -93,26 +104,14 @@ impl Fanout {
     /// Waits until this core is past everything that is committed now. A subscription that is then added gets nothing
     /// from before this call, and misses nothing after its return.
     pub async fn sync(&self, interests: &[Rc<Interest>]) -> Result<(), Unavailable> {
-        for topic in topics_of(interests).into_iter().map(|it| it.topic) {
+        for followed in topics_of(interests) {
+            let topic = followed.topic;
             let latest = self.context.ask(Readers::core_of(&self.context, topic), move |it: Rc<Readers>| async move {
                 it.sync(topic).await
             });
             self.advance(topic, &latest.await??);
-        }
-        Ok(())
-    }
-
-    /// The same, and until the core is not before a stored session's `cursors`, or it would repeat messages.
-    pub async fn reach(&self, interests: &[Rc<Interest>], cursors: &Cursors) -> Result<(), Unavailable> {
-        self.sync(interests).await?;
-        for followed in topics_of(interests) {
-            for (&partition, cursor) in cursors {
-                while followed.cursors.borrow().get(&partition).is_some_and(|live| live < cursor)
-                    && log::await_end(&self.context, Position { partition, offset: cursor.rounded_up() }).await?
-                {
-                    back_off().await;
-                    self.sync(interests).await?;
-                }
+            if followed.is_truncated.get() {
+                return Err(Unavailable);
             }
         }
         Ok(())
@@ -127,33 +126,51 @@ impl Fanout {
     }
 
     fn start_following(&self, topic: TopicIndex) -> Rc<Followed> {
-        let followed = Rc::new(Followed { topic, cursors: RefCell::default() });
+        let followed = Rc::new(Followed {
+            topic,
+            cursors: RefCell::default(),
+            epochs: RefCell::default(),
+            is_truncated: false.into(),
+        });
         self.followed.borrow_mut().insert(topic, Rc::downgrade(&followed));
         followed
     }
 
-    /// The reader has nothing more for this core before `positions`.
-    pub(super) fn advance(&self, topic: TopicIndex, positions: &Positions) {
+    /// The reader has nothing more for this core before the feed's positions.
+    pub(super) fn advance(&self, topic: TopicIndex, FeedState { positions, epochs }: &FeedState) {
         let Some(followed) = self.followed(topic) else { return };
-        let mut cursors = followed.cursors.borrow_mut();
+        let (mut cursors, mut known) = (followed.cursors.borrow_mut(), followed.epochs.borrow_mut());
         // What is left out belongs to a deleted topic.
-        cursors.retain(|id, _| positions.keys().next().is_none_or(|it| it.topic_id == id.topic_id));
+        let exists = |id: &TopicIdPartition| epochs.keys().next().is_none_or(|it| it.topic_id == id.topic_id);
+        cursors.retain(|id, _| exists(id));
+        known.retain(|id, _| exists(id));
+        for (partition, epoch) in epochs {
+            known.entry(*partition).and_modify(|it| *it = (*epoch).max(*it)).or_insert(*epoch);
+        }
         for (partition, offset) in positions {
             let cursor = cursors.entry(*partition).or_default();
             *cursor = Cursor::at(*offset).max(*cursor);
         }
     }
 
-    pub(super) fn truncate(&self, topic: TopicIndex, end: Position) {
-        if let Some(followed) = self.followed(topic) {
-            followed.cursors.borrow_mut().insert(end.partition, Cursor::at(end.offset));
-        }
+    /// Ends the topic's subscribers. Their sessions go back to the truncation when they resume.
+    pub(super) fn truncate(&self, topic: TopicIndex) {
+        let Some(followed) = self.followed.borrow_mut().remove(&topic).and_then(|it| it.upgrade()) else { return };
+        followed.is_truncated.set(true);
+        self.trie.borrow().for_each(&mut |subscription| {
+            if subscription.interest.is_truncated() {
+                subscription.subscriber.upgrade().into_iter().for_each(|it| it.set_stale());
+            }
+        });
     }
 
     /// Offers the records to the subscriptions. A record that comes again is skipped.
     pub(super) async fn dispatch(&self, topic: TopicIndex, all: Vec<Matches>) {
         let mut steps = 0;
-        for Matches { partition, records } in all {
+        for Matches { partition, epoch, records } in all {
+            if let Some((followed, epoch)) = self.followed(topic).zip(epoch) {
+                followed.epochs.borrow_mut().insert(partition, epoch);
+            }
             for (cursor, offset, bytes) in records {
                 let Some((followed, (record, _))) = self.followed(topic).zip(records::first(&bytes).ok()) else {
                     return;

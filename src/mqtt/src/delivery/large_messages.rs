@@ -116,6 +116,7 @@ mod tests {
             properties: Default::default(),
             qos: Qos::AtLeastOnce,
             retain: false,
+            needs_checksum: false,
             expires_at: None,
             follows: None,
         };

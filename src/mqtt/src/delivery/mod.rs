@@ -2,7 +2,7 @@
 //!
 //! A broker reads and matches each mapped topic once (`readers`). It notes where each filter's records are (`index`), and
 //! gives each core its matches (`fanout`). A subscriber whose queue is full, or who was offline, reads its records from the
-//! log until it is back (`catch_up`).
+//! log until it is back (`catch_up`), from positions that are checked first (`resume`).
 
 mod catch_up;
 mod fanout;
@@ -11,6 +11,7 @@ mod large_messages;
 mod offer;
 mod ordering;
 mod readers;
+mod resume;
 mod shedding;
 mod stored;
 mod subscriber;
@@ -19,15 +20,17 @@ pub use fanout::Fanout;
 pub use large_messages::LargeMessages;
 pub use ordering::Placed;
 pub use readers::Readers;
+pub use resume::WATCH_INTERVAL;
 pub use stored::index_stored_sessions;
 pub use subscriber::Subscriber;
 
 use crate::codec::{Qos, RetainHandling, SubscriptionOptions};
 use crate::context::{OPERATION_TIMEOUT, Unavailable, poll_until, within};
-use crate::log::{self, Cursor, Position, READ_BYTES_MAX};
+use crate::log::{self, Cursor, Position, READ_BYTES_MAX, TRUNCATED};
 use crate::message::Message;
 use crate::sessions::{Holder, SAVED_MESSAGES_GUARANTEED, SavedDelivery};
 use crate::stats::DropReason;
+use corelog_base::TopicIdPartition;
 use corelog_base::topic::MQTT_RETAINED_TOPIC;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -112,10 +115,12 @@ impl Delivery {
 }
 
 /// Reads messages that some broker has delivered or dealt, and waits until this one can read them. `None` stands for one
-/// that is no longer in the log. It also fails while there is no memory for them.
+/// that is no longer in the log, or whose place has a record that is not `is_wanted` by its partition and its MQTT topic. It
+/// also fails while there is no memory for them.
 pub async fn load(
     fanout: &Fanout,
     saved: Vec<(u16, Option<SavedDelivery>)>,
+    is_wanted: impl Fn(&TopicIdPartition, &str) -> bool,
 ) -> Result<Vec<(u16, Option<Delivery>)>, Unavailable> {
     let (context, mut chunk) = (&*fanout.context, None::<Arc<log::Chunk>>);
     let mut loaded: Vec<_> = saved.iter().map(|(packet_id, _)| (*packet_id, None)).collect();
@@ -138,6 +143,10 @@ pub async fn load(
     let (retained, held) = (log::state_partition(context, MQTT_RETAINED_TOPIC), context.outbound.charge());
     let (read_bytes, mut lost_end) = (if wanted.len() > 1 { READ_BYTES_MAX } else { 1 }, None);
     for (index, SavedDelivery { position, qos, retain, subscription_ids, follows }) in wanted {
+        if position.offset == TRUNCATED {
+            context.count_dropped(DropReason::Truncated, 1);
+            continue;
+        }
         if lost_end != Some(position.partition)
             && chunk.as_ref().is_none_or(|it| it.partition != position.partition || it.next <= position.offset)
         {
@@ -146,7 +155,7 @@ pub async fn load(
         }
         let found = chunk.as_ref().and_then(|chunk| {
             let record = chunk.record_at(position.offset)?;
-            let name = std::str::from_utf8(record.key?).ok()?;
+            let name = std::str::from_utf8(record.key?).ok().filter(|name| is_wanted(&position.partition, name))?;
             Some(fanout.large_messages.admit_record(
                 position,
                 (name, context.shared.routing.route(name)?),
@@ -155,7 +164,11 @@ pub async fn load(
             ))
         });
         let Some(mut message) = found.transpose().map_err(|_| Unavailable)? else {
-            context.count_dropped(DropReason::Retention, 1);
+            if chunk.as_ref().is_some_and(|it| it.record_at(position.offset).is_none()) {
+                fanout.cache.count_removed(context, position.partition, position.offset..position.offset.plus(1));
+            } else {
+                context.count_dropped(DropReason::Truncated, 1);
+            }
             continue;
         };
         if let Some(Position { partition, offset }) = follows {

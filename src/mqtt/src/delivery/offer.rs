@@ -20,6 +20,8 @@ pub(super) struct Offer<'a> {
     topic: TopicIndex,
     pub position: Position,
     pub cursor: Cursor,
+    /// It may be from a release that wrote no checksums.
+    pub may_lack_checksum: bool,
     record: Record<'a>,
     message: OnceCell<Option<Admitted>>,
 }
@@ -28,7 +30,7 @@ type Admitted = Result<Arc<Message>, NoRoom>;
 
 impl<'a> Offer<'a> {
     pub fn new(fanout: &'a Fanout, topic: TopicIndex, position: Position, cursor: Cursor, record: Record<'a>) -> Self {
-        Self { fanout, topic, position, cursor, record, message: OnceCell::new() }
+        Self { fanout, topic, position, cursor, may_lack_checksum: false, record, message: OnceCell::new() }
     }
 
     pub fn next_cursor(&self) -> Cursor {
@@ -52,13 +54,17 @@ impl<'a> Offer<'a> {
         count
     }
 
+    fn publisher(&self) -> Option<Publisher<'a>> {
+        Publisher::verified(&self.record, self.may_lack_checksum)
+    }
+
     fn is_for(&self, subscriber: &Subscriber, subscription: &Subscription) -> bool {
         let is_wanted = match &subscriber.key {
             Key::Slice { index, .. } => {
                 partition_of_key(self.record.key.unwrap_or_default(), SLICES.into()) == usize::from(*index)
             }
-            key if !key.is_client() => is_retained(&self.record) && Publisher::of(&self.record).is_none(),
-            client => !subscription.options.get().no_local || Publisher::of(&self.record) != client.publisher(),
+            key if !key.is_client() => is_retained(&self.record) && self.publisher().is_none(),
+            client => !subscription.options.get().no_local || self.publisher() != client.publisher(),
         };
         is_wanted && subscription.starts.get(&self.position.partition).is_none_or(|start| *start <= self.cursor.offset)
     }

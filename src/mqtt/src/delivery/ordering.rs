@@ -53,7 +53,9 @@ impl Subscriber {
                     (context.shared.routing.name_in(topic, (partition, offset), record.key)?, Vec::new());
                 trie.for_each_match(name, &mut |it| matches.push(*it));
                 let is_new = matches.iter().all(|(is_added, _)| *is_added);
-                matches.retain(|(_, it)| is_new && (!it.no_local || Publisher::of(&record) != self.key.publisher()));
+                matches.retain(|(_, it)| {
+                    is_new && (!it.no_local || Publisher::verified(&record, false) != self.key.publisher())
+                });
                 let route = matches.first().and_then(|_| context.shared.routing.route(name))?;
                 let position = Position { partition, offset };
                 let admitted = self.fanout.large_messages.admit_record(position, (name, route), &record, 0);

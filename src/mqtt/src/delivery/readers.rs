@@ -5,7 +5,8 @@ use super::fanout::{Fanout, Matches};
 use super::index::{Index, Owner, Plan};
 use crate::context::{Context, Unavailable, back_off, within};
 use crate::log::{
-    Cache, Chunk, Cursor, Feed, OpenTransactions, Position, Positions, RECORDS_AT_ONCE, Run, Sink, Start, Walk,
+    Cache, Chunk, Cursor, Feed, FeedState, OpenTransactions, Position, Positions, RECORDS_AT_ONCE, Run, Sink, Start,
+    Walk,
 };
 use crate::publishing::Publishing;
 use crate::stats::DropReason;
@@ -111,16 +112,16 @@ impl Readers {
     }
 
     /// Waits until the cores have all that was committed before this call, and returns how far they are.
-    pub(super) async fn sync(&self, topic: TopicIndex) -> Result<Positions, Unavailable> {
+    pub(super) async fn sync(&self, topic: TopicIndex) -> Result<FeedState, Unavailable> {
         let (context, feed) = (&self.publishing.context, self.reader(topic)?.feed.clone());
         let name = context.shared.routing.name(topic);
         if topic.0 < context.shared.routing.topic_count() {
             self.publishing.topics.create(name).await?;
         } else if context.node.with_image(|image| image.topic_by_name(name).is_none()) {
-            return Ok(Positions::new());
+            return Ok(FeedState::default());
         }
         feed.sync().await?;
-        Ok(feed.positions())
+        Ok(feed.state())
     }
 
     /// For each wanted partition. `timeout` is for each read of records that the index does not cover yet.
@@ -165,16 +166,16 @@ impl Reader {
 
     /// Also starts the feed if only stored sessions need it.
     async fn report_progress(self: Rc<Self>) {
-        let mut reported = Arc::new(Positions::new());
+        let mut reported = Arc::new(FeedState::default());
         loop {
             runtime::sleep(PROGRESS_INTERVAL).await;
-            if !self.feed.has_synced() && self.feed.sync().await.is_err() || *reported == self.feed.positions() {
+            if !self.feed.has_synced() && self.feed.sync().await.is_err() || *reported == self.feed.state() {
                 continue;
             }
-            reported = Arc::new(self.feed.positions());
+            reported = Arc::new(self.feed.state());
             for core in self.cores() {
-                let (topic, positions) = (self.topic, reported.clone());
-                self.context.tell(core, move |fanout: Rc<Fanout>| fanout.advance(topic, &positions));
+                let (topic, state) = (self.topic, reported.clone());
+                self.context.tell(core, move |fanout: Rc<Fanout>| fanout.advance(topic, &state));
             }
         }
     }
@@ -186,7 +187,7 @@ impl Reader {
             let (&Chunk { partition, from, next, removed, .. }, generation) =
                 (&chunk, self.index.borrow().generation());
             if next < from {
-                self.truncate(Position { partition, offset: next });
+                self.truncate(partition, next);
             }
             self.transactions.borrow_mut().entry(partition).or_default().observe(&chunk, &self.cache);
             let mut walk = Walk::new(&self.context, &self.cache, partition, Cursor::at(from)).with_chunk(chunk.into());
@@ -222,7 +223,7 @@ impl Reader {
             index.insert(name, Position { partition, offset: cursor.offset }, |core| {
                 let all = outbox.entry(core).or_default();
                 if all.last().is_none_or(|it| it.partition != partition) {
-                    all.push(Matches { partition, records: Vec::new() });
+                    all.push(Matches { partition, epoch: self.feed.epoch(&partition), records: Vec::new() });
                 }
                 if let Some(matches) = all.last_mut().filter(|it| it.records.last().is_none_or(|last| last.0 < cursor))
                 {
@@ -243,12 +244,17 @@ impl Reader {
         join_all(outbox.into_iter().map(call).collect()).await;
     }
 
-    fn truncate(&self, end: Position) {
+    fn truncate(&self, partition: TopicIdPartition, end: Offset) {
+        let (topic, name) = (self.topic, self.context.shared.routing.name(self.topic));
+        tracing::warn!(
+            topic = name,
+            "{name}-{} was truncated to offset {end}; closing its MQTT subscribers",
+            partition.partition
+        );
         self.cache.clear();
-        self.index.borrow_mut().uncover(end.partition);
-        let topic = self.topic;
+        self.index.borrow_mut().uncover(partition);
         for core in self.cores() {
-            self.context.tell(core, move |fanout: Rc<Fanout>| fanout.truncate(topic, end));
+            self.context.tell(core, move |fanout: Rc<Fanout>| fanout.truncate(topic));
         }
     }
 

@@ -1,15 +1,16 @@
 //! The subscriptions of one session, and the messages that wait for it.
 
-use super::fanout::{Fanout, Interest, topics_of};
+use super::fanout::{Fanout, Interest};
 use super::large_messages::NoRoom;
 use super::offer::Offer;
+use super::resume::Waiting;
 use super::shedding::Pace;
 use super::{Delivery, Origin, catch_up};
 use crate::buffers::Charge;
-use crate::codec::{Qos, SubscriptionOptions};
+use crate::codec::SubscriptionOptions;
 use crate::context::Wakeup;
 use crate::log::{Cursor, Cursors, Position, Positions};
-use crate::sessions::{Key, SavedSubscription, State};
+use crate::sessions::Key;
 use crate::topics::TopicIndex;
 use crate::usage::subscription_bytes;
 use corelog_base::{Offset, TopicIdPartition};
@@ -38,8 +39,14 @@ pub struct Subscriber {
     pub(super) is_catching_up: Cell<bool>,
     /// Counts the changes that make a plan for catching up obsolete.
     pub(super) version: Cell<u32>,
-    /// Its place in topics that only the rules of other brokers lead to.
-    unfollowed: RefCell<Cursors>,
+    /// The partitions that it does not read now.
+    pub(super) waiting: RefCell<BTreeMap<TopicIdPartition, Waiting>>,
+    /// A task looks when they can be read.
+    pub(super) is_watching: Cell<bool>,
+    is_stale: Cell<bool>,
+    has_had_no_local: Cell<bool>,
+    /// The release that stored its session wrote no checksums into its records.
+    pub(super) is_from_older_release: Cell<bool>,
 }
 
 /// Where a subscriber is in a partition.
@@ -67,8 +74,8 @@ pub(super) struct Subscription {
 
 impl Subscriber {
     pub fn new(fanout: &Rc<Fanout>, key: Key) -> Rc<Self> {
-        let (wakeup, subscriptions, queue, held, behind, is_catching_up, version, unfollowed, pace) =
-            Default::default();
+        let (wakeup, subscriptions, queue, held, behind, is_catching_up, version, waiting, pace) = Default::default();
+        let (is_watching, is_stale, has_had_no_local, is_from_older_release) = Default::default();
         let (queued, queued_retained) = (fanout.context.outbound.charge(), fanout.context.outbound_retained.charge());
         Rc::new(Self {
             fanout: fanout.clone(),
@@ -82,13 +89,33 @@ impl Subscriber {
             behind,
             is_catching_up,
             version,
-            unfollowed,
+            waiting,
+            is_watching,
+            is_stale,
+            has_had_no_local,
+            is_from_older_release,
             pace,
         })
     }
 
     pub fn for_each_subscription(&self, mut visit: impl FnMut(&str, SubscriptionOptions)) {
         self.subscriptions.borrow().iter().for_each(|it| visit(&it.interest.filter, it.options.get()));
+    }
+
+    /// Whether its positions are no longer right. Its owner then stores the session and ends, and the next one resumes from there.
+    pub fn is_stale(&self) -> bool {
+        self.is_stale.get()
+    }
+
+    pub(super) fn set_stale(&self) {
+        self.is_stale.set(true);
+        self.invalidate_plan();
+        self.wakeup.wake();
+    }
+
+    /// Whether its own messages have to be told from others.
+    pub fn has_had_no_local(&self) -> bool {
+        self.has_had_no_local.get()
     }
 
     pub fn subscription_count(&self) -> usize {
@@ -114,7 +141,16 @@ impl Subscriber {
         self.insert(interest, options, unread.keys().filter_map(|id| Some((*id, live(id)?.rounded_up()))).collect())
     }
 
-    fn insert(self: &Rc<Self>, interest: &Rc<Interest>, options: SubscriptionOptions, starts: Positions) -> bool {
+    pub(super) fn insert(
+        self: &Rc<Self>,
+        interest: &Rc<Interest>,
+        options: SubscriptionOptions,
+        starts: Positions,
+    ) -> bool {
+        self.has_had_no_local.update(|had| had || options.no_local);
+        if interest.is_truncated() {
+            self.set_stale();
+        }
         let (found, mut subscriptions) = (self.find(&interest.filter), self.subscriptions.borrow_mut());
         let Err(index) = found.inspect(|index| subscriptions[*index].options.set(options)) else { return false };
         let (subscriber, options, slot) = (Rc::downgrade(self), Cell::new(options), Cell::new(0));
@@ -156,76 +192,17 @@ impl Subscriber {
     pub fn close(&self) {
         self.subscriptions.take().iter().for_each(|subscription| self.remove(subscription));
         self.behind.take();
+        self.waiting.take();
         self.queue.take();
         self.wakeup.clear();
-    }
-
-    /// Takes up stored subscriptions from where their session was, after [`Fanout::reach`] for their `interests`.
-    pub fn resume(
-        self: &Rc<Self>,
-        subscriptions: Vec<SavedSubscription>,
-        interests: &[Rc<Interest>],
-        mut cursors: Cursors,
-    ) {
-        let context = &self.fanout.context;
-        let has_queue = subscriptions.iter().any(|it| it.options.qos > Qos::AtMostOnce);
-        subscriptions
-            .into_iter()
-            .zip(interests)
-            .for_each(|(it, interest)| _ = self.insert(interest, it.options, it.starts));
-        for followed in topics_of(interests) {
-            for (partition, &end) in followed.cursors.borrow().iter() {
-                // A partition that the session does not know is new, or a new rule leads there.
-                let firsts = interests
-                    .iter()
-                    .filter_map(|it| context.shared.routing.first_offset(&it.filter, followed.topic, partition));
-                let next = cursors.remove(partition).unwrap_or_else(|| Cursor::at(firsts.min().unwrap_or_default()));
-                // A slice is also offline while it moves between brokers.
-                let lag = Lag {
-                    next,
-                    end,
-                    goes_first: true,
-                    online_from: if self.key.is_client() { end.offset } else { next.offset },
-                    refused: None,
-                };
-                self.behind.borrow_mut().extend((has_queue && next < end).then_some((*partition, lag)));
-            }
-        }
-        let exists =
-            |(id, _): &(TopicIdPartition, _)| context.node.with_image(|it| it.topic_by_id(&id.topic_id).is_some());
-        self.unfollowed.replace(cursors.into_iter().filter(exists).collect());
-        catch_up::start(self);
     }
 
     /// The first record that has not left the queue, in each partition in which that is before the live position.
     pub fn unread(&self) -> Cursors {
         let mut unread: Cursors = self.behind.borrow().iter().map(|(partition, lag)| (*partition, lag.next)).collect();
+        unread.extend(self.waiting.borrow().iter().filter(|(_, it)| it.is_paused()).map(|(id, it)| (*id, it.next)));
         unread.extend(self.queue.borrow().iter().rev().filter_map(|it| Some((it.position.partition, it.cursor()?))));
         unread
-    }
-
-    /// Adds its subscriptions, its positions and the listed messages of its queue to `state`.
-    pub fn save(&self, state: &mut State) {
-        let (subscriptions, unread) = (self.subscriptions.borrow(), self.unread());
-        let mut cursors = self.unfollowed.borrow().clone();
-        for followed in topics_of(subscriptions.iter().map(|it| &it.interest)) {
-            cursors.extend(followed.cursors.borrow().iter());
-        }
-        cursors.extend(&unread);
-        state.positions.extend(cursors.iter().map(|(id, it)| (*id, it.offset)));
-        state
-            .inner_positions
-            .extend(cursors.iter().map(|(id, it)| (*id, it.inner)).filter(|(_, it)| *it > Offset::ZERO));
-        state.subscriptions.extend(subscriptions.iter().map(|subscription| {
-            let mut starts = subscription.starts.clone();
-            starts.retain(|partition, start| unread.get(partition).is_some_and(|next| next.offset < *start));
-            SavedSubscription {
-                text: subscription.interest.filter.to_string(),
-                options: subscription.options.get(),
-                starts,
-            }
-        }));
-        state.outbound.extend(self.saved_deliveries().into_iter().map(|delivery| (0, Some(delivery))));
     }
 
     /// The topic of a partition that it follows, and how far the core is there.
@@ -242,6 +219,9 @@ impl Subscriber {
 
     pub(super) fn take_live(this: &Rc<Self>, offer: &Offer<'_>, options: SubscriptionOptions) {
         let partition = offer.position.partition;
+        if this.is_stale() || this.waiting.borrow().get(&partition).is_some_and(Waiting::is_paused) {
+            return;
+        }
         let must_wait = {
             let behind = this.behind.borrow();
             behind.contains_key(&partition) || behind.values().any(|lag| lag.goes_first)

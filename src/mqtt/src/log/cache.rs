@@ -1,14 +1,18 @@
 //! Reads records that are known to be committed, and keeps the last ones for all cores. Devices that return together
 //! mostly need the same batches.
 
+use super::removed::RemovedOffsets;
 use super::requests::{await_end, read_up_to};
 use super::transactions::Transactions;
 use super::{Chunk, Position};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
+use crate::stats::DropReason;
 use crate::usage::lock;
 use corelog_base::state_budget::Charge;
+use corelog_base::{Offset, TopicIdPartition};
 use corelog_ring::runtime;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,6 +25,7 @@ pub struct Cache {
     /// `None` while no task waits to empty it.
     chunks: Mutex<Option<Chunks>>,
     pub(super) transactions: Mutex<Transactions>,
+    removed: Mutex<RemovedOffsets>,
 }
 
 /// The newest is first.
@@ -68,6 +73,12 @@ impl Cache {
         while (chunks.len() >= CHUNKS_MAX || !budget.has_room(chunk.bytes)) && chunks.pop_back().is_some() {}
         chunks.push_front((chunk.clone(), budget.charge(chunk.bytes)));
         chunk
+    }
+
+    /// A subscriber had not read these records. Nobody knows any more which of them were for it.
+    pub fn count_removed(&self, context: &Context, partition: TopicIdPartition, offsets: Range<Offset>) {
+        let count = lock(&self.removed).insert(partition, offsets);
+        context.count_dropped(DropReason::Retention, count);
     }
 
     /// After a truncation, other records have the same offsets.

@@ -1,13 +1,15 @@
 //! Follows all partitions of a topic, with one long poll for each leader.
+//!
+//! As a Kafka consumer does, it checks its position with each new leader before it fetches.
 
-use super::requests::{FETCH, chunk_of, offsets_at, report};
-use super::{Chunk, Position, Positions};
+use super::requests::{FETCH, chunk_of, high_watermarks, report};
+use super::{Chunk, Epochs, Position, Positions};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
 use crate::stats::DropReason;
 use corelog_base::local::{Event, Lock, Sender, oneshot};
 use corelog_base::services::{Failure, ServiceKind};
-use corelog_base::{BrokerId, ErrorCode, Offset, TopicIdPartition};
-use corelog_cluster::peer::leader::{FetchOptions, Fetched, Leader, OffsetSpec, fetch_request};
+use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
+use corelog_cluster::peer::leader::{FetchOptions, Fetched, Leader, fetch_request};
 use corelog_metadata::TopicImage;
 use corelog_protocol::Str;
 use corelog_ring::{clock, runtime};
@@ -20,6 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const FETCH_WAIT: Duration = Duration::from_secs(5);
+/// The same while another partition of the leader waits for its check.
+const SHORT_FETCH_WAIT: Duration = Duration::from_millis(50);
 /// How often waiters that have given up are forgotten.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -35,13 +39,21 @@ pub enum Start {
     End,
 }
 
+/// How far a feed is. A partition with only an epoch has had no leader yet, and is read from the end of that epoch.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct FeedState {
+    pub positions: Positions,
+    pub epochs: Epochs,
+}
+
 /// See the module.
 pub struct Feed {
     context: Rc<Context>,
     topic: Str,
     start: Start,
-    /// The sink has taken everything before these. A partition without an entry is read from its beginning.
+    /// The sink has taken everything before these. A partition without an epoch is read from its beginning.
     positions: RefCell<Positions>,
+    epochs: RefCell<Epochs>,
     waiting: RefCell<Vec<(Position, Sender<()>)>>,
     syncing: Lock,
     syncs_begun: Cell<u64>,
@@ -52,12 +64,13 @@ pub struct Feed {
 
 impl Feed {
     pub fn new(context: Rc<Context>, topic: &str, start: Start) -> Rc<Self> {
-        let (positions, waiting, syncing, syncs_begun, last_sync, synced) = Default::default();
+        let (positions, epochs, waiting, syncing, syncs_begun, last_sync, synced) = Default::default();
         Rc::new(Self {
             context,
             topic: topic.into(),
             start,
             positions,
+            epochs,
             waiting,
             syncing,
             syncs_begun,
@@ -66,8 +79,12 @@ impl Feed {
         })
     }
 
-    pub fn positions(&self) -> Positions {
-        self.positions.borrow().clone()
+    pub fn state(&self) -> FeedState {
+        FeedState { positions: self.positions.borrow().clone(), epochs: self.epochs.borrow().clone() }
+    }
+
+    pub fn epoch(&self, partition: &TopicIdPartition) -> Option<LeaderEpoch> {
+        self.epochs.borrow().get(partition).copied()
     }
 
     /// Whether a call of [`Self::sync`] has succeeded.
@@ -80,7 +97,7 @@ impl Feed {
     }
 
     /// Returns when the sink has taken everything that was committed before this call. Concurrent calls share a
-    /// request.
+    /// request. A feed from the end does not wait for partitions that have no leader.
     pub async fn sync(&self) -> Result<(), Unavailable> {
         let begun_before = self.syncs_begun.get();
         let in_turn = async {
@@ -90,14 +107,15 @@ impl Feed {
             }
             self.syncs_begun.set(self.syncs_begun.get() + 1);
             let image = self.topic_image().ok_or(Unavailable)?;
-            let ends =
-                offsets_at(&self.context, self.partitions(&image).map(|it| it.id).collect(), OffsetSpec::HighWatermark)
-                    .await?;
+            let partitions = Vec::from_iter(self.partitions(&image).map(|it| it.id));
+            let ends = high_watermarks(&self.context, &partitions, self.start == Start::State).await?;
             if self.start == Start::End && self.last_sync.get() == 0 {
-                self.positions.replace(ends.clone());
+                let epoch_of = |it: &Leader| ends.get(&it.id).map_or(it.epoch, |(_, epoch)| *epoch);
+                self.epochs.replace(self.partitions(&image).map(|it| (it.id, epoch_of(&it))).collect());
+                self.positions.replace(ends.iter().map(|(id, (offset, _))| (*id, *offset)).collect());
             }
-            for (partition, offset) in ends {
-                self.positions.borrow_mut().entry(partition).or_default();
+            for (partition, (offset, epoch)) in ends {
+                self.add_if_new(partition, epoch);
                 self.reach(Position { partition, offset }).await;
             }
             self.last_sync.set(self.syncs_begun.get());
@@ -105,6 +123,13 @@ impl Feed {
             Ok(())
         };
         within(OPERATION_TIMEOUT, Box::pin(in_turn)).await?
+    }
+
+    fn add_if_new(&self, partition: TopicIdPartition, epoch: LeaderEpoch) {
+        if self.epoch(&partition).is_none() {
+            self.epochs.borrow_mut().insert(partition, epoch);
+            self.positions.borrow_mut().entry(partition).or_default();
+        }
     }
 
     /// Returns when the sink has taken everything before `position`. The caller sets a deadline.
@@ -133,7 +158,9 @@ impl Feed {
             }
             let leaderless = by_leader.remove(&BrokerId::NONE);
             self.update_health(&mut failure, leaderless.map(|_| ErrorCode::LeaderNotAvailable));
-            self.positions.borrow_mut().retain(|id, _| image.as_ref().is_some_and(|image| image.id == id.topic_id));
+            let exists = |id: &TopicIdPartition| image.as_ref().is_some_and(|image| image.id == id.topic_id);
+            self.positions.borrow_mut().retain(|id, _| exists(id));
+            self.epochs.borrow_mut().retain(|id, _| exists(id));
             let follow = |(broker, led)| runtime::spawn(self.clone().follow(broker, led, sink.clone()));
             let _tasks: Vec<_> = by_leader.into_iter().map(follow).collect();
             while self.topic_image().as_ref().map(Arc::as_ptr) == image.as_ref().map(Arc::as_ptr) {
@@ -173,10 +200,22 @@ impl Feed {
 
     async fn follow(self: Rc<Self>, broker: BrokerId, mut led: Vec<Leader>, sink: Sink) {
         let (mut connection, mut failure) = (BrokerConnection::default(), None);
+        led.iter().for_each(|it| self.add_if_new(it.id, it.epoch));
+        let mut unchecked = Vec::from_iter(led.extract_if(.., |it| self.epoch(&it.id) != Some(it.epoch)));
         loop {
+            if !unchecked.is_empty() {
+                self.check_positions(&unchecked, &sink).await;
+                led.extend(unchecked.extract_if(.., |it| self.epoch(&it.id) == Some(it.epoch)));
+            }
+            if led.is_empty() {
+                self.update_health(&mut failure, Some(ErrorCode::NetworkException));
+                back_off().await;
+                continue;
+            }
             // A full response leaves out the last partitions, so they take turns.
             led.rotate_left(1);
-            let (chunks, error) = self.fetch(&mut connection, broker, &led).await;
+            let wait = if unchecked.is_empty() { FETCH_WAIT } else { SHORT_FETCH_WAIT };
+            let (chunks, error) = self.fetch(&mut connection, broker, &led, wait).await;
             self.update_health(&mut failure, error);
             let ends: Vec<_> = chunks.iter().map(|chunk| (chunk.partition, chunk.next)).collect();
             if !chunks.is_empty() {
@@ -191,17 +230,37 @@ impl Feed {
         }
     }
 
+    /// Takes the partitions to their leaders' epochs, and tells the sink of those that were truncated.
+    async fn check_positions(&self, leaders: &[Leader], sink: &Sink) {
+        let epochs = Vec::from_iter(leaders.iter().filter_map(|it| Some((it, self.epoch(&it.id)?))));
+        let (ends, mut truncated) = (Positions::from_iter(self.context.client.epoch_ends(&epochs).await), Vec::new());
+        for (leader, &end) in leaders.iter().filter_map(|it| Some((it, ends.get(&it.id)?))) {
+            self.epochs.borrow_mut().insert(leader.id, leader.epoch);
+            let mut positions = self.positions.borrow_mut();
+            let position = positions.entry(leader.id).or_insert(end);
+            if end < *position {
+                let next = if self.start == Start::State { Offset::ZERO } else { end };
+                truncated.push(Chunk::empty(leader.id, std::mem::replace(position, next), next));
+            }
+        }
+        if !truncated.is_empty() {
+            sink(truncated).await;
+        }
+        self.wake_waiters();
+    }
+
     /// The chunks that advance, and the error of a partition that failed.
     async fn fetch(
         &self,
         connection: &mut BrokerConnection,
         broker: BrokerId,
         led: &[Leader],
+        wait: Duration,
     ) -> (Vec<Chunk>, Option<ErrorCode>) {
         let from = |partition| Position { partition, offset: self.position(&partition) };
         let positions: Vec<_> = led.iter().map(|leader| (leader, self.position(&leader.id))).collect();
-        let request = fetch_request(&positions, FetchOptions { wait: FETCH_WAIT, ..FETCH });
-        let response = self.context.client.send_over(connection, broker, &request, FETCH_WAIT + REQUEST_TIMEOUT).await;
+        let request = fetch_request(&positions, FetchOptions { wait, ..FETCH });
+        let response = self.context.client.send_over(connection, broker, &request, wait + REQUEST_TIMEOUT).await;
         let answers = response.ok().and_then(|mut response| response.responses.pop()).unwrap_or_default().partitions;
         let (mut chunks, mut last_error) = (Vec::new(), answers.is_empty().then_some(ErrorCode::NetworkException));
         for data in answers {

@@ -1,6 +1,6 @@
 //! Requests to the leaders of partitions.
 
-use super::{Chunk, Position, Positions};
+use super::{Chunk, Epochs, Position, Positions};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
 use corelog_base::local::join_all;
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, ProducerId, TopicIdPartition};
@@ -27,6 +27,13 @@ const BATCH_BYTES_MAX: usize = 128 << 20;
 /// `None` if the partition does not exist.
 pub(super) fn leader(context: &Context, id: &TopicIdPartition) -> Option<Leader> {
     context.node.with_image(|image| Leader::of(image, id))
+}
+
+/// `None` if the partition has no leader.
+pub fn current_epoch(context: &Context, id: &TopicIdPartition) -> Option<LeaderEpoch> {
+    context
+        .node
+        .with_image(|image| image.partition(id).filter(|it| it.leader != BrokerId::NONE).map(|it| it.leader_epoch))
 }
 
 /// The leader epoch, if this broker leads the partition.
@@ -130,15 +137,47 @@ pub async fn offsets_at(
     partitions: Vec<TopicIdPartition>,
     spec: OffsetSpec,
 ) -> Result<Positions, Unavailable> {
+    ask_leaders(context, &partitions, true, async |led| list_offsets(context, led, spec).await).await
+}
+
+/// The high watermarks, each with its leader epoch. Without `awaits_leaders`, partitions that have no leader are left out.
+pub(super) async fn high_watermarks(
+    context: &Context,
+    partitions: &[TopicIdPartition],
+    awaits_leaders: bool,
+) -> Result<BTreeMap<TopicIdPartition, (Offset, LeaderEpoch)>, Unavailable> {
+    let ask = async |led: &[Leader]| {
+        let ends = list_offsets(context, led, OffsetSpec::HighWatermark).await;
+        Vec::from_iter(led.iter().filter_map(|it| Some((it.id, (*ends.get(&it.id)?, it.epoch)))))
+    };
+    ask_leaders(context, partitions, awaits_leaders, ask).await
+}
+
+/// As [`corelog_server::local::NodeClient::epoch_ends`]. Only partitions that have no leader are left out.
+pub async fn epoch_ends(context: &Context, epochs: &Epochs) -> Result<Positions, Unavailable> {
+    let ask = async |led: &[Leader]| {
+        context.client.epoch_ends(&Vec::from_iter(led.iter().map(|it| (it, epochs[&it.id])))).await
+    };
+    ask_leaders(context, &Vec::from_iter(epochs.keys().copied()), false, ask).await
+}
+
+/// Calls `ask` for each topic and leader, until all partitions have an answer.
+async fn ask_leaders<T, Answers: IntoIterator<Item = (TopicIdPartition, T)>>(
+    context: &Context,
+    partitions: &[TopicIdPartition],
+    awaits_leaders: bool,
+    ask: impl AsyncFn(&[Leader]) -> Answers,
+) -> Result<BTreeMap<TopicIdPartition, T>, Unavailable> {
     let attempts = async {
-        let mut found = Positions::new();
+        let mut found = BTreeMap::new();
         loop {
-            let mut by_leader: BTreeMap<BrokerId, Vec<Leader>> = BTreeMap::new();
-            for id in partitions.iter().filter(|id| !found.contains_key(id)) {
-                leader(context, id).into_iter().for_each(|it| by_leader.entry(it.broker).or_default().push(it));
+            let mut by_leader = BTreeMap::<_, Vec<Leader>>::new();
+            let leaders = partitions.iter().filter(|id| !found.contains_key(*id)).filter_map(|id| leader(context, id));
+            for leader in leaders.filter(|it| awaits_leaders || it.broker != BrokerId::NONE) {
+                by_leader.entry((leader.broker, leader.id.topic_id)).or_default().push(leader);
             }
             let wanted = found.len() + by_leader.values().map(Vec::len).sum::<usize>();
-            let requests = by_leader.values().map(|led| Box::pin(list_offsets(context, led, spec)));
+            let requests = by_leader.values().map(|led| Box::pin(ask(led)));
             found.extend(join_all(requests.collect()).await.into_iter().flatten());
             if found.len() >= wanted {
                 return found;

@@ -35,8 +35,8 @@ pub struct Walk<'a> {
     /// Everything before it has been returned. The caller may move it.
     pub cursor: Cursor,
     pub read_bytes_max: usize,
-    /// How many of the offsets that it has passed were removed by retention.
-    pub removed: u64,
+    /// Whether the offsets that it finds removed by retention count as dropped messages.
+    pub counts_removed: bool,
     /// The chunk at the cursor, and one with earlier records of a transaction.
     chunks: [Option<Arc<Chunk>>; 2],
 }
@@ -90,7 +90,15 @@ impl Run {
 
 impl<'a> Walk<'a> {
     pub fn new(context: &'a Context, cache: &'a Arc<Cache>, partition: TopicIdPartition, cursor: Cursor) -> Self {
-        Self { context, cache, partition, cursor, read_bytes_max: READ_BYTES_MAX, removed: 0, chunks: [None, None] }
+        Self {
+            context,
+            cache,
+            partition,
+            cursor,
+            read_bytes_max: READ_BYTES_MAX,
+            counts_removed: false,
+            chunks: [None, None],
+        }
     }
 
     /// Begins with records that the caller has read.
@@ -170,7 +178,9 @@ impl<'a> Walk<'a> {
         }
         let Some(chunk) = self.chunks.iter().flatten().find(|chunk| chunk.covers(start)) else { return Ok(Err(end)) };
         let next = chunk.next.min(end);
-        self.removed += chunk.removed.min(next.since(start).unsigned_abs());
+        if self.counts_removed && chunk.removed > 0 {
+            self.cache.count_removed(self.context, self.partition, start..next);
+        }
         Ok(chunk.pieces_from(start).first().filter(|piece| piece.offsets.start < end).cloned().ok_or(next))
     }
 }

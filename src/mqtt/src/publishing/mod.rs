@@ -116,7 +116,7 @@ impl Publishing {
     /// All steps for a will. It is not retained if there is no room, and dropped if its topic refuses it.
     pub async fn publish_will(&self, will: &Publish, author: Author<'_>) -> Result<(), Unavailable> {
         let Some(route) = self.context.shared.routing.route(&will.topic) else { return Ok(()) };
-        let message = &Message::new(will.clone(), route, || clock::now().wall);
+        let message = &Message { needs_checksum: true, ..Message::new(will.clone(), route, || clock::now().wall) };
         let partition = self.topics.create_partition_of(message).await?;
         let mut copies = Vec::new();
         if message.retain && self.may_retain(message, author.0).await? {

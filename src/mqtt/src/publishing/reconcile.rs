@@ -55,7 +55,7 @@ impl Check {
         let of_kafka =
             || kafka_filters.iter().any(|filter| covers(filter, &self.expected.topic)).then_some(Publisher::NONE);
         let Some(Publisher { user, client_id }) =
-            Publisher::of(record).or_else(of_kafka).filter(|_| is_retained(record))
+            Publisher::verified(record, true).or_else(of_kafka).filter(|_| is_retained(record))
         else {
             return;
         };

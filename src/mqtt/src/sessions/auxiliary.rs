@@ -41,8 +41,9 @@ pub enum Notice {
     Revoke,
     /// To a member of a shared subscription.
     Deal(Deal),
-    /// To a slice: the numbers of messages that are acknowledged, and of those that it has to deal again.
-    Settle { finished: Vec<u64>, returned: Vec<u64> },
+    /// To a slice: the numbers of messages that are acknowledged, of those that it has to deal again, and of those with QoS 2
+    /// that stay with a member's session. Format version 4 has no third list.
+    Settle { finished: Vec<u64>, returned: Vec<u64>, begun: Vec<u64> },
 }
 
 /// Messages of one slice for one member.
@@ -174,8 +175,8 @@ fn put_notice(out: &mut Vec<u8>, notice: &Notice) -> u8 {
             });
             DEAL
         }
-        Notice::Settle { finished, returned } => {
-            for numbers in [finished, returned] {
+        Notice::Settle { finished, returned, begun } => {
+            for numbers in [finished, returned, begun] {
                 put_list(out, numbers, |out, number| out.put_u64(*number));
             }
             SETTLE
@@ -192,7 +193,11 @@ fn read_notice(kind: u8, reader: &mut Reader<'_>) -> Result<Notice, ProtocolErro
             let messages = read_list(reader, |reader| Ok((read_u64(reader)?, read_position(reader)?)))?;
             Notice::Deal(Deal { slice, index, group: group.into(), options, messages })
         }
-        SETTLE => Notice::Settle { finished: read_list(reader, read_u64)?, returned: read_list(reader, read_u64)? },
+        SETTLE => Notice::Settle {
+            finished: read_list(reader, read_u64)?,
+            returned: read_list(reader, read_u64)?,
+            begun: if reader.0.is_empty() { Vec::new() } else { read_list(reader, read_u64)? },
+        },
         _ => return Err(UNKNOWN),
     })
 }

@@ -106,7 +106,7 @@ pub struct Sessions {
     next_due: Cell<TimestampMs>,
     /// Another broker has ended a session that is in use here.
     pub is_taken_for_dead: Cell<bool>,
-    /// The members of a shared subscription, or the live brokers, have changed.
+    /// The members of a shared subscription, or the live brokers, have changed, or another process has released a slice.
     pub members_changed: Event,
 }
 
@@ -342,6 +342,11 @@ impl Sessions {
     /// Whether a holder is connected to a live broker.
     pub fn is_connected(&self, key: &Key, holder: Holder) -> bool {
         self.table.borrow().entry(key, holder).is_some_and(|it| it.value.phase == Phase::Connected && self.is_alive(it))
+    }
+
+    /// Whether a holder was still connected when its broker was fenced.
+    pub fn has_died(&self, key: &Key, holder: Holder) -> bool {
+        self.table.borrow().entry(key, holder).is_some_and(|it| !self.is_alive(it))
     }
 
     /// Notices arrive in the order of these calls.

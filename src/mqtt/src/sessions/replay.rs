@@ -164,6 +164,10 @@ impl Sessions {
         if before != members(&self.table.borrow()) {
             self.next_due.set(TimestampMs(0));
             self.members_changed.notify();
+        } else if matches!((key, stored), (Key::Slice { .. }, Some((Phase::Offline, ..))))
+            && holder != self.holder(holder.id)
+        {
+            self.members_changed.notify();
         }
     }
 

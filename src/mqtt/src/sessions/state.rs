@@ -3,13 +3,15 @@
 use super::record::{Holder, Key, SLICES, UNKNOWN, read_i64, read_list};
 use crate::codec::encode::put_binary;
 use crate::codec::{ProtocolError, Qos, Reader, SubscriptionOptions};
-use crate::log::{Cursor, Cursors, Position, Positions};
+use crate::log::{Cursor, Cursors, Epochs, Position, Positions, TRUNCATED};
 use bytes::{BufMut, Bytes};
-use corelog_base::{Offset, ProducerId, TopicIdPartition, Uuid};
+use corelog_base::{LeaderEpoch, Offset, ProducerId, TopicIdPartition, Uuid};
 use std::sync::Arc;
 
 /// Precedes the fields that version 0 lacks, and that its readers ignore.
 const EXTENSION: u8 = 1;
+/// Precedes the leader epochs, which format version 4 ignores.
+const EPOCHS: u8 = 2;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +33,8 @@ pub struct State {
     pub inner_positions: Positions,
     /// The client's Receive Maximum. 0 if its broker is too old to take messages that other brokers deal.
     pub receive_maximum: u16,
+    /// Those of `positions`. An older release stores none.
+    pub epochs: Epochs,
 }
 
 /// QoS 2 messages that a slice has given to one session, and that no other member may get.
@@ -223,7 +227,33 @@ impl State {
         out.push(EXTENSION);
         put_positions(&mut out, &self.inner_positions);
         out.put_u16(self.receive_maximum);
+        if !self.epochs.is_empty() {
+            out.push(EPOCHS);
+            put_positions(&mut out, &self.epochs.iter().map(|(id, epoch)| (*id, Offset(epoch.0.into()))).collect());
+        }
         out.into()
+    }
+
+    pub fn set_position(&mut self, partition: TopicIdPartition, next: Cursor, epoch: Option<LeaderEpoch>) {
+        self.positions.insert(partition, next.offset);
+        self.inner_positions.remove(&partition);
+        self.inner_positions.extend((next.inner > Offset::ZERO).then_some((partition, next.inner)));
+        self.epochs.remove(&partition);
+        self.epochs.extend(epoch.map(|epoch| (partition, epoch)));
+    }
+
+    /// The logs have other records from these offsets on than the session has seen.
+    pub fn truncate(&mut self, ends: &Positions) {
+        let end = |id: &TopicIdPartition| ends.get(id).copied().unwrap_or(Offset(i64::MAX));
+        self.inner_positions.retain(|id, _| self.positions.get(id).is_some_and(|marker| *marker < end(id)));
+        let starts = self.subscriptions.iter_mut().flat_map(|it| &mut it.starts);
+        self.positions.iter_mut().chain(starts).for_each(|(id, offset)| *offset = end(id).min(*offset));
+        let mut records = Vec::from_iter(self.assignments.iter_mut().flat_map(|it| &mut it.messages).map(|(_, it)| it));
+        for delivery in self.outbound.iter_mut().filter_map(|(_, delivery)| delivery.as_mut()) {
+            delivery.follows.iter_mut().for_each(|it| it.offset = end(&it.partition).min(it.offset));
+            records.push(&mut delivery.position);
+        }
+        records.into_iter().filter(|it| it.offset >= end(&it.partition)).for_each(|it| it.offset = TRUNCATED);
     }
 
     pub fn cursors(&self) -> Cursors {
@@ -270,6 +300,9 @@ impl State {
         };
         if reader.u8() == Ok(EXTENSION) {
             (state.inner_positions, state.receive_maximum) = (read_positions(reader)?, reader.u16()?);
+        }
+        if reader.u8() == Ok(EPOCHS) {
+            state.epochs = read_positions(reader)?.into_iter().map(|(id, it)| (id, LeaderEpoch(it.0 as i32))).collect();
         }
         Ok(state)
     }

@@ -26,6 +26,7 @@ fn state() -> State {
     State {
         assignments: vec![Assignment { member: key(), share_id: 8, is_orphaned: true, messages: vec![(3, position)] }],
         next_number: 4,
+        epochs: [(partition, corelog_base::LeaderEpoch(6))].into(),
         shares: vec![Share { text: "$share/g/a".into(), options, id: 8, taken: std::array::from_fn(|it| it as u64) }],
         subscriptions: vec![SavedSubscription { text: "a/#".into(), options, starts: [(partition, Offset(9))].into() }],
         positions: [(partition, Offset(8)), (TopicIdPartition { topic_id: Uuid::LOST, partition: 0 }, Offset(1))]
@@ -76,7 +77,7 @@ fn records_are_read_back_and_damaged_ones_cause_no_panic() {
 
 #[test]
 fn a_state_of_version_0_is_the_beginning_of_one_with_the_extension() {
-    let old = State { inner_positions: Default::default(), receive_maximum: 0, ..state() };
+    let old = State { inner_positions: Default::default(), receive_maximum: 0, epochs: Default::default(), ..state() };
     assert_eq!(State::decode(old.encode().strip_suffix(&[1, 0, 0, 0, 0, 0, 0]).unwrap()), Ok(old));
 }
 
@@ -96,7 +97,7 @@ fn auxiliary_records_are_read_back_and_skipped_by_readers_of_version_0() {
         Auxiliary::Producer(1, ProducerId(2), Some((BrokerId(3), messages[0].1.partition))),
         Auxiliary::Mapping(BrokerId(1), 2, Some((period.into(), TimestampMs(3)))),
         Auxiliary::Notice(holder(1), Notice::Revoke),
-        Auxiliary::Notice(holder(1), Notice::Settle { finished: vec![1], returned: vec![2, 3] }),
+        Auxiliary::Notice(holder(1), Notice::Settle { finished: vec![1], returned: vec![2, 3], begun: vec![4] }),
         Auxiliary::Notice(
             holder(1),
             Notice::Deal(Deal { slice: holder(2), index: 3, group: "g".into(), options: shares[0].options, messages }),

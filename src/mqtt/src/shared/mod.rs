@@ -42,7 +42,7 @@ pub struct Groups {
     context: Rc<Context>,
     sessions: Rc<Sessions>,
     fanout: Rc<Fanout>,
-    /// Those that have members on this broker, by the text of the subscription.
+    /// Those that have members or slices on this broker, by the text of the subscription.
     groups: RefCell<BTreeMap<Arc<str>, Rc<Group>>>,
     /// By the ids of their holders.
     slices: RefCell<BTreeMap<u64, Rc<Slice>>>,
@@ -51,7 +51,6 @@ pub struct Groups {
 
 #[derive(Default)]
 struct Group {
-    /// Once it is empty, it stays so.
     members: RefCell<Vec<Member>>,
     /// Those on other brokers.
     remote_members: RefCell<Vec<Member>>,
@@ -86,12 +85,13 @@ impl Groups {
         remote::take_notices(&self);
         loop {
             let changed = self.sessions.members_changed.listen();
+            self.groups.borrow_mut().retain(|_, it| !it.members.borrow().is_empty() || Rc::strong_count(it) > 1);
             self.groups.borrow().iter().for_each(|(text, group)| {
                 self.take_slices(text, group);
                 remote::find_members(&self, text, group);
             });
             self.slices.borrow().values().for_each(|slice| slice.take_back_from_lost(&self.sessions));
-            self.slices.borrow().values().for_each(|slice| slice.forget_taken(&self.sessions));
+            self.slices.borrow().values().for_each(|slice| slice.forget_taken(&self));
             or(changed, runtime::sleep(RETRY_INTERVAL)).await;
         }
     }
@@ -114,7 +114,6 @@ impl Groups {
         group.members.borrow_mut().retain(|it| it.holder.id != member);
         group.adopted.borrow_mut().remove(&member);
         if group.members.borrow().is_empty() {
-            self.groups.borrow_mut().remove(text);
             group.wake_slices();
         }
     }
@@ -142,13 +141,16 @@ impl Groups {
         }
     }
 
-    /// A slice that falls to another broker is served until that one claims it.
+    /// A slice that falls to this broker is taken once its holder has released it.
     fn take_slices(self: &Rc<Self>, text: &Arc<str>, group: &Rc<Group>) {
         let (brokers, first) = (self.sessions.brokers_of(text), partition_of_key(text.as_bytes(), SLICES.into()));
-        for (index, held) in group.slices.borrow_mut().iter_mut().enumerate() {
-            let assigned = brokers.get((first + index) % brokers.len().max(1));
-            if assigned == Some(&self.context.broker_id()) && held.strong_count() == 0 {
-                *held = Rc::downgrade(&Slice::start(self, group, text, index as u8));
+        for (index, held) in (0..).zip(group.slices.borrow_mut().iter_mut()) {
+            let assigned = brokers.get((first + usize::from(index)) % brokers.len().max(1));
+            let is_assigned = assigned == Some(&self.context.broker_id()) && !group.members.borrow().is_empty();
+            if let Some(slice) = held.upgrade() {
+                slice.is_assigned.set(is_assigned);
+            } else if is_assigned && !self.sessions.is_held(&Key::Slice { group: text.clone(), index }) {
+                *held = Rc::downgrade(&Slice::start(self, group, text, index));
             }
         }
     }

@@ -10,7 +10,7 @@ use crate::delivery::{self, Delivery, Origin, Ticket};
 use crate::log::Position;
 use crate::message::Message;
 use crate::sessions::{Holder, Key, SLICES, SavedDelivery};
-use crate::topics::{TopicIndex, filter_of};
+use crate::topics::{TopicIndex, covers, filter_of};
 use corelog_base::TimestampMs;
 use corelog_ring::runtime;
 use std::rc::Rc;
@@ -75,7 +75,9 @@ pub(super) async fn load(
             }),
         )
     };
-    let loaded = delivery::load(&groups.fanout, messages.iter().map(saved).collect()).await?;
+    let filter = filter_of(text).unwrap_or_default();
+    let loaded =
+        delivery::load(&groups.fanout, messages.iter().map(saved).collect(), |_, name| covers(filter, name)).await?;
     let deliveries = messages.iter().zip(loaded).map(|(&(number, position), (_, loaded))| {
         let ticket = Ticket { number, ..ticket };
         let message = loaded.map_or_else(|| stand_in(&groups.context, text), |it| it.message);

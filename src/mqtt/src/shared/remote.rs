@@ -1,5 +1,6 @@
 //! Members on another broker than their slice. Notices in the sessions' partition carry the positions of their messages,
-//! and their acknowledgements. If a member's broker dies, the slice learns that from the member's session.
+//! and their acknowledgements. That broker settles every message, also after the member has left. If it dies, the slice learns
+//! that from the member's session.
 
 use super::{Group, Groups, Member, RETRY_INTERVAL, orphans, send};
 use crate::context::{poll_until, within};
@@ -13,6 +14,14 @@ use std::time::Duration;
 
 /// A member joins its group just after other brokers can see its subscription.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What has become of a message at its member.
+#[derive(Clone, Copy)]
+enum Outcome {
+    Finished,
+    Returned,
+    Begun,
+}
 
 /// What slices on other brokers have dealt to members here. The members' windows bound it.
 #[derive(Default)]
@@ -36,9 +45,10 @@ pub(super) fn take_notices(groups: &Rc<Groups>) {
     let weak = Rc::downgrade(groups);
     groups.sessions.observe(move |update| match (weak.upgrade(), update) {
         (Some(groups), Update::Notice(member, Notice::Deal(deal))) => accept(&groups, *member, deal),
-        (Some(groups), Update::Notice(slice, Notice::Settle { finished, returned })) => {
+        (Some(groups), Update::Notice(slice, Notice::Settle { finished, returned, begun })) => {
             groups.with_slice(*slice, |slice| {
                 finished.iter().for_each(|number| slice.acknowledge(*number));
+                slice.make_orphans(begun);
                 slice.deal_again(returned);
             })
         }
@@ -79,7 +89,7 @@ async fn hand_over(groups: Rc<Groups>, id: u64) {
         let _ = within(JOIN_TIMEOUT, poll_until(|| share_id().is_some() || !groups.sessions.is_active(id))).await;
         loop {
             let Some(share_id) = share_id() else {
-                settle(&groups, messages.iter().map(|(number, _)| (slice, *number)), false);
+                settle(&groups, messages.iter().map(|(number, _)| (slice, *number)), Outcome::Returned);
                 break;
             };
             let ticket = Ticket { slice, number: 0, index, share_id, is_orphaned: false };
@@ -93,18 +103,18 @@ async fn hand_over(groups: Rc<Groups>, id: u64) {
 }
 
 pub(super) fn acknowledge(groups: &Groups, tickets: &[Ticket]) {
-    settle(groups, tickets.iter().map(|it| (it.slice, it.number)), true);
+    settle(groups, tickets.iter().map(|it| (it.slice, it.number)), Outcome::Finished);
 }
 
 /// At the end of a member's connection. The QoS 2 messages that it has `begun` to send stay with its session.
 pub(super) fn give_back(groups: &Groups, member: u64, begun: &[Ticket]) {
     let members = &groups.borrowed.members;
-    begun.iter().for_each(|it| _ = members.borrow_mut().remove(&(it.slice, it.number)));
+    settle(groups, begun.iter().map(|it| (it.slice, it.number)), Outcome::Begun);
     let rest = Vec::from_iter(members.borrow().iter().filter(|(_, it)| **it == member).map(|(message, _)| *message));
-    settle(groups, rest.into_iter(), false);
+    settle(groups, rest.into_iter(), Outcome::Returned);
 }
 
-fn settle(groups: &Groups, messages: impl Iterator<Item = (Holder, u64)>, are_finished: bool) {
+fn settle(groups: &Groups, messages: impl Iterator<Item = (Holder, u64)>, outcome: Outcome) {
     let mut by_slice = BTreeMap::<_, (u64, Vec<_>)>::new();
     for (slice, number) in messages {
         if let Some(member) = groups.borrowed.members.borrow_mut().remove(&(slice, number)) {
@@ -112,8 +122,10 @@ fn settle(groups: &Groups, messages: impl Iterator<Item = (Holder, u64)>, are_fi
         }
     }
     for (slice, (member, numbers)) in by_slice {
-        let (finished, returned) = if are_finished { (numbers, Vec::new()) } else { (Vec::new(), numbers) };
-        let (sessions, notice) = (groups.sessions.clone(), Notice::Settle { finished, returned });
+        let mut lists: [Vec<u64>; 3] = Default::default();
+        lists[outcome as usize] = numbers;
+        let [finished, returned, begun] = lists;
+        let (sessions, notice) = (groups.sessions.clone(), Notice::Settle { finished, returned, begun });
         let mut receipt = sessions.notify(slice, notice.clone());
         let repeat = async move {
             while receipt.await.is_err() && sessions.is_active(member) {

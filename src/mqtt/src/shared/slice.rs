@@ -9,13 +9,16 @@ use crate::context::{Context, until, within};
 use crate::delivery::{self, BROKER_OPTIONS, Delivery, Origin, Subscriber, Ticket};
 use crate::log::Cursors;
 use crate::sessions::{Assignment, Content, Deal, Holder, Key, Notice, OpenRequest, SessionError, Sessions, State};
-use crate::topics::filter_of;
-use corelog_ring::runtime;
+use crate::stats::DropReason;
+use crate::topics::{covers, filter_of};
+use corelog_base::Instant;
+use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, Ref, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The most messages of one slice that a member has not acknowledged. More would wait there while other members are
@@ -26,6 +29,8 @@ const DEALT_MAX: usize = 32_768;
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long acknowledgements are awaited before the next holder deals their messages again.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a live broker has to say which messages it has sent to a member that has left. An older release does not name them all.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What is dealt at once.
 #[derive(Default)]
@@ -71,6 +76,10 @@ pub(super) struct Slice {
     next_number: Cell<u64>,
     is_changed: Cell<bool>,
     is_fenced: Cell<bool>,
+    /// It falls to this broker.
+    pub is_assigned: Cell<bool>,
+    /// The members on other brokers that have left with unsettled messages, and since when.
+    departed: RefCell<BTreeMap<Holder, Instant>>,
 }
 
 impl Slice {
@@ -90,6 +99,8 @@ impl Slice {
             next_number,
             is_changed,
             is_fenced,
+            is_assigned: true.into(),
+            departed: RefCell::default(),
         });
         groups.slices.borrow_mut().insert(id, slice.clone());
         let (groups, this, text) = (groups.clone(), slice.clone(), text.clone());
@@ -139,32 +150,49 @@ impl Slice {
     pub fn take_back(&self, member: Holder, is_begun: impl Fn(u64) -> bool) {
         let numbers =
             Vec::from_iter(self.dealt.borrow().iter().filter(|(_, it)| it.member == member).map(|(number, _)| *number));
+        self.make_orphans(&Vec::from_iter(numbers.iter().copied().filter(|number| is_begun(*number))));
+        self.deal_again(&numbers);
+    }
+
+    /// Leaves those of the messages that have QoS 2 to their members' sessions.
+    pub fn make_orphans(&self, numbers: &[u64]) {
         for &number in
-            numbers.iter().filter(|number| self.dealt.borrow()[*number].is_exactly_once && is_begun(**number))
+            numbers.iter().filter(|number| self.dealt.borrow().get(number).is_some_and(|it| it.is_exactly_once))
         {
             self.remove(number)
                 .into_iter()
                 .for_each(|dealt| dealt.add_to(&mut self.orphans.borrow_mut(), number, true));
         }
-        self.deal_again(&numbers);
     }
 
-    /// For the members on other brokers whose connections have ended.
+    /// For the members on other brokers whose connections have ended, and whose brokers do not settle their messages.
     pub fn take_back_from_lost(&self, sessions: &Sessions) {
-        let is_lost =
+        let has_left =
             |it: &&Dealt| it.member.process != self.holder.process && !sessions.is_connected(&it.session, it.member);
-        let lost = BTreeSet::from_iter(self.dealt.borrow().values().filter(is_lost).map(|it| it.member));
-        lost.into_iter().for_each(|member| self.take_back(member, |_| true));
+        let (earlier, now) = (self.departed.take(), clock::mono());
+        let left = BTreeMap::from_iter(
+            self.dealt.borrow().values().filter(has_left).map(|it| (it.member, it.session.clone())),
+        );
+        for (member, session) in left {
+            let since = earlier.get(&member).copied().unwrap_or(now);
+            if now.since(since) >= SETTLE_TIMEOUT || sessions.has_died(&session, member) {
+                self.take_back(member, |_| true);
+            } else {
+                self.departed.borrow_mut().insert(member, since);
+            }
+        }
     }
 
     /// Forgets the orphaned messages that their sessions have taken, and those whose subscriptions have ended.
-    pub fn forget_taken(&self, sessions: &Sessions) {
+    pub fn forget_taken(&self, Groups { context, sessions, .. }: &Groups) {
         let count = self.orphan_count();
         self.orphans.borrow_mut().retain(|id, assignment| {
             if let Some(shares) = sessions.stored_shares(&assignment.member) {
-                let taken =
-                    shares.iter().find(|it| it.id == *id).map_or(u64::MAX, |it| it.taken[usize::from(self.index)]);
-                assignment.messages.retain(|(number, _)| *number >= taken);
+                let Some(share) = shares.iter().find(|it| it.id == *id) else {
+                    context.count_dropped(DropReason::SessionEnded, assignment.messages.len() as u64);
+                    return false;
+                };
+                assignment.messages.retain(|(number, _)| *number >= share.taken[usize::from(self.index)]);
             }
             !assignment.messages.is_empty()
         });
@@ -193,27 +221,39 @@ impl Slice {
     }
 
     async fn restore(&self, groups: &Groups, filter: &str, previous: Option<State>) -> Result<(), SessionError> {
-        let cursors = previous.as_ref().map(State::cursors).unwrap_or_default();
         let interests = groups.fanout.follow([filter].into_iter());
-        groups.fanout.reach(&interests, &cursors).await?;
-        let Some(State { assignments, next_number, subscriptions, outbound, .. }) = previous else {
+        let Some(mut state) = previous else {
+            groups.fanout.sync(&interests).await?;
             self.subscriber.subscribe(&interests[0], BROKER_OPTIONS, &Cursors::new());
             return Ok(());
         };
-        self.next_number.set(next_number);
-        let orphans = assignments.into_iter().map(|it| (it.share_id, Assignment { is_orphaned: true, ..it }));
+        let unchecked = groups.fanout.reach(&interests, &mut state).await?;
+        self.next_number.set(state.next_number);
+        let orphans = state.assignments.drain(..).map(|it| (it.share_id, Assignment { is_orphaned: true, ..it }));
         self.orphans.replace(orphans.collect());
-        self.forget_taken(&groups.sessions);
+        self.forget_taken(groups);
 
-        let unacknowledged = delivery::load(&groups.fanout, outbound).await?;
+        let outbound = std::mem::take(&mut state.outbound);
+        let unacknowledged = delivery::load(&groups.fanout, outbound, |_, name| covers(filter, name)).await?;
         self.subscriber.insert_at(0, unacknowledged.into_iter().filter_map(|(_, delivery)| delivery).collect());
-        self.subscriber.resume(subscriptions, &interests, cursors);
+        self.subscriber.resume(state, &interests, &unchecked);
         Ok(())
     }
 
-    /// Returns when the slice is lost or has no members, or a write fails.
+    /// The next holder would deal the unacknowledged messages again, so a slice moves only while it has none.
+    fn is_over(&self, context: &Context) -> bool {
+        let (has_local, shared) = (!self.group.members.borrow().is_empty(), &context.shared);
+        let is_leaving = shared.is_stopping.load(Ordering::Relaxed) || shared.is_isolated.load(Ordering::Relaxed);
+        let is_wanted_elsewhere = !has_local || !self.is_assigned.get();
+        self.is_fenced.get()
+            || self.subscriber.is_stale()
+            || is_wanted_elsewhere && self.dealt.borrow().is_empty()
+            || !has_local && (is_leaving || self.group.remote_members.borrow().is_empty())
+    }
+
+    /// Returns when the slice is over, or a write fails.
     async fn keep_dealing(&self, groups: &Groups) {
-        let next_round = || match self.is_fenced.get() || self.group.members.borrow().is_empty() {
+        let next_round = || match self.is_over(&groups.context) {
             true => Some(None),
             false => Some(self.deal(&groups.context))
                 .filter(|round| !round.local.is_empty() || !round.remote.is_empty())

@@ -87,6 +87,12 @@ impl<T> Trie<T> {
         self.values.is_empty() && self.listed.is_empty() && self.hashed.is_none()
     }
 
+    pub fn for_each(&self, visit: &mut dyn FnMut(&T)) {
+        self.values.iter().for_each(&mut *visit);
+        self.listed.iter().for_each(|(_, child)| child.for_each(visit));
+        self.hashed.iter().flat_map(|it| it.0.values()).for_each(|child| child.for_each(visit));
+    }
+
     /// Visits the values of all filters that match `name`.
     pub fn for_each_match(&self, name: &str, visit: &mut dyn FnMut(&T)) {
         self.for_each_filter(name, &mut |values| values.iter().for_each(&mut *visit));

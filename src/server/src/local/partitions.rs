@@ -2,9 +2,9 @@
 //! Each call is one attempt.
 
 use super::{BrokerConnection, NodeClient, RequestError};
-use corelog_base::{BrokerId, ErrorCode, Offset};
+use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 use corelog_cluster::peer::leader::{
-    FetchOptions, Fetched, Leader, OffsetSpec, fetch_request, list_offsets_request, listed_offset,
+    FetchOptions, Fetched, Leader, OffsetSpec, epoch_ends_request, fetch_request, list_offsets_request, listed_offset,
 };
 use std::time::Duration;
 
@@ -32,6 +32,17 @@ impl NodeClient {
     pub async fn offset(&self, leader: &Leader, spec: OffsetSpec) -> Result<Offset, PartitionError> {
         let request = list_offsets_request(std::slice::from_ref(leader), spec, REQUEST_TIMEOUT);
         Ok(listed_offset(&self.send(elected(leader)?, &request, REQUEST_TIMEOUT).await?)?)
+    }
+
+    /// Where each of these leader epochs ends, for partitions of one topic and leader. Other records have replaced those from
+    /// there on that were read in the epoch (KIP-320). It is the highest offset if the leader cannot tell, and partitions that
+    /// fail are left out.
+    pub async fn epoch_ends(&self, epochs: &[(&Leader, LeaderEpoch)]) -> Vec<(TopicIdPartition, Offset)> {
+        let Some((first, _)) = epochs.first() else { return Vec::new() };
+        let response = self.send(first.broker, &epoch_ends_request(epochs), REQUEST_TIMEOUT).await.unwrap_or_default();
+        let answers = response.topics.into_iter().flat_map(|topic| topic.partitions).filter(|it| it.error_code == 0);
+        let ends = answers.map(|it| (it.partition, Offset(if it.end_offset < 0 { i64::MAX } else { it.end_offset })));
+        ends.map(|(partition, end)| (TopicIdPartition { partition, ..first.id }, end)).collect()
     }
 
     /// What the partition has now. `options` must not wait, because the connection is a pooled one.

@@ -90,6 +90,20 @@ pub fn everything_is_delivered(fleet: &Fleet) -> Result<(), String> {
     Ok(())
 }
 
+/// After an excused loss: the subscribers have what is still in the log, also at offsets that were used twice.
+pub fn log_is_delivered(fleet: &Fleet, log: &Log) -> Result<(), String> {
+    for (device, _) in publishers(fleet).filter(|(_, qos)| *qos > 0) {
+        let topic = device.topic("data");
+        for audience in audiences(fleet) {
+            let got = BTreeMap::from_iter(received(&audience, &topic));
+            if let Some(missing) = log.get(&topic).into_iter().flatten().find(|it| !got.contains_key(&it.number)) {
+                return Err(format!("{} lacks {missing:?} of {topic}", audience[0].name));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// The last record of each status topic, once the reader has it and all devices are online.
 pub fn retained_messages(fleet: &Fleet, log: &Log) -> Result<BTreeMap<String, Payload>, String> {
     let last = BTreeMap::from_iter(

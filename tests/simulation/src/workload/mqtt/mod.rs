@@ -77,6 +77,13 @@ impl Fleet {
             }
             pause(300..600).await;
         }
+        while self.cluster.is_durable(MQTT_SESSIONS_TOPIC, 0) {
+            match checks::log_is_delivered(&self, &checks::read_log(&self.cluster)) {
+                Ok(()) => return count("MQTT histories checked after a truncation"),
+                Err(why) => assert!(sim::elapsed() < deadline, "MQTT does not settle after a loss: {why}"),
+            }
+            pause(300..600).await;
+        }
     }
 
     async fn check_if_settled(&self) -> Result<(), String> {

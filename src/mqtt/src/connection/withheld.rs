@@ -1,0 +1,62 @@
+//! Messages that a session has by their positions, and that cannot be sent now: an ACL denies them, or their partition has no
+//! leader. They stay in the session. Once one can be sent, the connection is closed, and the next one sends them first.
+
+use super::{Connection, End};
+use crate::codec::{Qos, Reason};
+use crate::delivery::{Delivery, Origin, WATCH_INTERVAL};
+use crate::log;
+use crate::sessions::SavedDelivery;
+use crate::topics::TopicIndex;
+use corelog_ring::runtime;
+use futures_lite::future::or;
+use std::rc::Rc;
+
+/// They come from the stored session or from its bounded queue.
+pub(super) struct Withheld {
+    /// 0 if it has none yet.
+    pub packet_id: u16,
+    pub saved: SavedDelivery,
+    denied: Option<TopicIndex>,
+}
+
+impl Connection {
+    pub(super) fn withhold(self: &Rc<Self>, packet_id: u16, saved: SavedDelivery, denied: Option<TopicIndex>) {
+        self.withheld.borrow_mut().push(Withheld { packet_id, saved, denied });
+        if self.withheld.borrow().len() > 1 {
+            return;
+        }
+        let (context, this) = (self.clients.context.clone(), Rc::downgrade(self));
+        let watch = async move {
+            while this.upgrade().is_some_and(|it| !it.close_if_sendable()) {
+                or(context.node.image_changed(), runtime::sleep(WATCH_INTERVAL)).await;
+            }
+        };
+        runtime::spawn(watch).detach();
+    }
+
+    fn close_if_sendable(&self) -> bool {
+        let can_send = self.withheld.borrow().iter().any(|it| match it.denied {
+            Some(topic) => self.clients.access.may_read(&self.user, topic),
+            None => log::current_epoch(self.context(), &it.saved.position.partition).is_some(),
+        });
+        if can_send {
+            self.close(End::ByServer(Reason::ServerUnavailable));
+        }
+        can_send
+    }
+
+    /// Keeps a queued message that an ACL denies, since ACLs are replaced in two steps. False if it has to be dropped.
+    pub(super) fn keep_denied(self: &Rc<Self>, delivery: &Delivery) -> bool {
+        let (this, topic) = (Rc::downgrade(self), delivery.message.route);
+        let is_allowed = move || this.upgrade().is_some_and(|it| it.clients.access.may_read(&it.user, topic));
+        match delivery.origin {
+            _ if delivery.qos == Qos::AtMostOnce => false,
+            Origin::Log(_) => self.subscriber.pause_at(delivery, is_allowed),
+            Origin::Listed if self.session.is_persistent() => {
+                self.withhold(0, delivery.saved(), Some(topic));
+                true
+            }
+            Origin::Listed | Origin::Retained | Origin::Shared(_) => false,
+        }
+    }
+}

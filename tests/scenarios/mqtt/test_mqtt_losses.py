@@ -1,0 +1,284 @@
+"""Every accepted MQTT message is delivered, waits, or is counted as dropped: after truncations, changes of ACLs and of workers."""
+
+import os
+import queue
+import threading
+
+import paho.mqtt.client as paho
+import pytest
+from harness import mqtt
+from harness.cluster import CORELOG, wait_for
+from harness.console import ask, produce
+from harness.mqtt import PUBACK, PUBLISH, PUBREC, Client, refusal
+from harness.observe import ADMIN, eventually, metric
+from harness.sasl import AUTHORIZER, PLAIN_USERS, add_listener, allow
+from harness.wire import Connection
+from kafka import KafkaConsumer, KafkaProducer, TopicPartition
+from kafka.errors import InvalidTopicError
+from paho.mqtt.subscribeoptions import SubscribeOptions
+
+pytestmark = pytest.mark.corelog
+TOPIC, GROUP, READ, WRITE, DENIED = 2, 3, 3, 4, 0x87
+
+
+def dropped(node, reason):
+    return metric(node, "corelog_mqtt_dropped_messages_total", reason=reason)
+
+
+def delete_all(node, topic="mqtt"):
+    ask(node, 21, 2, Topics=[{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": -1}]}], TimeoutMs=30000)
+
+
+class Paho:
+    """A persistent device that connects again by itself."""
+
+    def __init__(self, broker, name, topic_filter, **options):
+        self.received, subscribed = queue.Queue(), threading.Event()
+        self.client = paho.Client(paho.CallbackAPIVersion.VERSION2, name, protocol=paho.MQTTv5)
+        properties = paho.Properties(paho.PacketTypes.CONNECT)
+        properties.SessionExpiryInterval = 600
+        self.client.reconnect_delay_set(0.1, 0.1)
+        self.client.on_subscribe = lambda *_: subscribed.set()
+        self.client.on_message = lambda _client, _data, message: self.received.put(message.payload)
+        self.client.connect("127.0.0.1", broker.mqtt["mqtt"], clean_start=False, properties=properties)
+        self.client.subscribe(topic_filter, options=SubscribeOptions(qos=1, **options))
+        self.client.loop_start()
+        assert subscribed.wait(60)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.client.disconnect()
+        self.client.loop_stop()
+
+    def payloads(self, count):
+        return [self.received.get(timeout=60) for _ in range(count)]
+
+
+@pytest.fixture
+def node(make_broker):
+    return mqtt.listen(make_broker(corelog_shards=3, log_retention_ms=-1, **ADMIN)).start()
+
+
+@pytest.fixture(scope="module")
+def cluster(module_clusters):
+    cluster = module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], min_insync_replicas=1, corelog_shards=2,
+                              corelog_mqtt_topic_rules="cut/# -> cut, half/# -> half")
+    for broker in cluster.brokers:
+        mqtt.listen(broker)
+    cluster.start()
+    for topic in ("__mqtt_sessions", "__mqtt_retained"):
+        cluster.create_topic(topic, [[1]], cleanup_policy="compact")
+    cluster.create_topic("mqtt", [[1]])
+    return cluster
+
+
+@pytest.mark.parametrize("prefix", ["", "$share/g/"])
+def test_a_session_goes_back_to_where_its_log_was_cut_and_gets_no_record_of_another(node, prefix):
+    with Client(node) as backend, Client(node, "a", expiry=600) as device:
+        device.subscribe(f"{prefix}devices/a")
+        backend.publish("devices/b", b"first")
+        [segment] = node.data.glob("mqtt-0/*.log")
+        size = segment.stat().st_size
+        backend.publish("devices/a", b"lost")
+        device.receive(ack=False)
+        backend.publish_all([("devices/c", b"")] * 100)
+        device.disconnect()
+    node.stop()
+    node.start().kill()
+    os.truncate(segment, size)
+    (node.data / "recovery-point-offset-checkpoint").unlink()
+    commands = [b"%d" % n for n in range(20)]
+    with Client(node.start()) as backend:
+        backend.publish_all([("devices/b", b"for b")] * 10 + [("devices/a", it) for it in commands])
+    with Client(node, "a", expiry=600) as device:
+        assert device.payloads(20) == commands and dropped(node, "truncated") == 1
+
+
+def test_a_connected_device_gets_what_is_written_after_an_unclean_election(cluster):
+    cluster.create_topic("cut", [[2, 3]], unclean_leader_election_enable="true")
+    with Client(cluster[1]) as backend, Paho(cluster[1], "cut", "cut/a") as device:
+        cluster[3].stop()
+        backend.publish_all([("cut/a", b"lost")] * 5)
+        assert device.payloads(5) == [b"lost"] * 5
+        cluster[2].stop()
+        cluster[1].freeze()
+        cluster[3].start()
+        wait_for(lambda: Connection(cluster[3].address).ask(3, 1, Topics=[{"Name": "cut"}])["Topics"][0]["Partitions"][0]["LeaderId"] == 3, "the election")
+        produce(cluster[3], "cut", commands := [b"%d" % n for n in range(20)], key=b"cut/a")
+        cluster[1].thaw()
+        assert device.payloads(20) == commands
+    cluster.start()
+
+
+def test_a_partition_without_a_leader_locks_out_nobody_and_is_read_later(cluster):
+    cluster.create_topic("half", [[1], [3]])
+    with Client(cluster[1], "before", expiry=600) as device:
+        device.subscribe("half/#")
+        device.disconnect()
+    for partition in (0, 1):
+        produce(cluster[1 + 2 * partition], "half", [b"old %d" % partition], key=b"half/a", partition=partition)
+    cluster[3].stop()
+    cluster[2].restart()
+    with Client(cluster[2], "during", expiry=600) as device:
+        assert device.subscribe("half/#") == [1]
+        device.disconnect()
+    with Client(cluster[2], "before", expiry=600) as device:
+        assert device.payloads(1) == [b"old 0"]
+        cluster[3].start()
+        cluster.wait_for_leader("half", 3, partition=1)
+        assert device.payloads(1) == [b"old 1"]
+        produce(cluster[3], "half", [b"new"], key=b"half/a", partition=1)
+        assert device.payloads(1) == [b"new"]
+    with Client(cluster[1], "during", expiry=600) as device:
+        assert device.payloads(1) == [b"new"]
+
+
+def test_workers_that_leave_another_broker_take_no_unsent_job_along(cluster):
+    jobs, is_over, got = [], threading.Event(), []
+
+    def submit():
+        with Client(cluster[1]) as source:
+            while not is_over.is_set():
+                batch = [b"%d" % n for n in range(len(jobs), len(jobs) + 10)]
+                source.send(b"".join(source.publish_packet(f"leaving/{int(it)}", it, 2) for it in batch))
+                for packet_id in [int.from_bytes(source.expect(PUBREC), "big") for _ in batch]:
+                    source.ack(mqtt.PUBREL, packet_id)
+                [source.expect(mqtt.PUBCOMP) for _ in batch]
+                jobs.extend(batch)
+
+    def work(worker, until):
+        while not until():
+            kind, body = (PUBLISH, worker.messages.popleft()) if worker.messages else worker.read()
+            if kind == PUBLISH:
+                got.append(body.payload)
+                worker.ack(PUBREC, body.id)
+            elif kind == mqtt.PUBREL:
+                worker.ack(mqtt.PUBCOMP, int.from_bytes(body[:2], "big"))
+
+    def join(broker):
+        worker = Client(broker)
+        assert worker.subscribe("$share/g/leaving/#", options=2) == [2]
+        return worker
+
+    def stay(worker):
+        with pytest.raises(OSError):
+            work(worker, lambda: False)
+
+    staying = [join(cluster[1]), join(cluster[2])]
+    threads = [threading.Thread(target=stay, args=[it], daemon=True) for it in staying] + [threading.Thread(target=submit, daemon=True)]
+    [thread.start() for thread in threads]
+    for _ in range(15):
+        with join(cluster[2]) as worker:
+            count = len(got)
+            work(worker, lambda: len(got) > count + 50)
+            worker.send(mqtt.packet(0xE0))
+            worker.ack = lambda *_: None
+            stay(worker)
+    is_over.set()
+    threads[-1].join()
+    wait_for(lambda: sorted(got) == sorted(jobs), lambda: f"{len(got)} of {len(jobs)} jobs")
+    [worker.send(mqtt.packet(0xE0)) for worker in staying]
+
+
+def test_jobs_stay_with_their_worker_when_another_joins_on_another_broker(cluster):
+    with Client(cluster[1]) as source, Client(cluster[1]) as first, Client(cluster[2]) as second:
+        first.subscribe("$share/g/held/#")
+        source.publish_all([(f"held/{n}", b"old") for n in range(40)])
+        held = [first.receive(ack=False) for _ in range(40)]
+        second.subscribe("$share/g/held/#")
+        source.publish_all([(f"held/{n}", b"new") for n in range(40)])
+        assert second.receive().payload == b"new"
+        first.send(b"".join(mqtt.packet(PUBACK << 4, it.id.to_bytes(2, "big")) for it in held))
+        first.disconnect()
+        assert set(second.payloads(39)) == {b"new"}
+
+
+def test_a_default_quota_is_not_charged_to_a_broker_and_its_client_id_proves_nothing(cluster):
+    def set_quota(**operation):
+        entry = {"Entity": [{"EntityType": "client-id", "EntityName": None}], "Ops": [{"Key": "producer_byte_rate", **operation}]}
+        assert cluster.ask(49, 1, Entries=[entry])["Entries"][0]["ErrorCode"] == 0
+
+    set_quota(Value=10_000.0)
+    for n in range(100):
+        with Client(cluster[2], f"device{n}") as device:
+            assert device.publish("quota", bytes(20_000)) == 0
+    set_quota(Remove=True)
+    forger = KafkaProducer(bootstrap_servers=cluster[1].address, client_id="broker-2-corelog-mqtt")
+    with pytest.raises(InvalidTopicError):
+        forger.send("__mqtt_sessions", key=b"k").get(30)
+    forger.close()
+
+
+@pytest.mark.parametrize("prefix", ["", "$share/g/"])
+def test_a_backlog_waits_while_its_acl_is_replaced(make_broker, prefix):
+    node = make_broker(super_users="User:ANONYMOUS", **AUTHORIZER, **ADMIN)
+    add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS})
+    mqtt.listen(node).start()
+    for user, operation, kind, name in [("alice", READ, TOPIC, "mqtt"), ("alice", READ, GROUP, "g"), ("bob", WRITE, TOPIC, "mqtt")]:
+        allow(node, user, operation, kind, name)
+    session, jobs = {"client_id": "a", "user": "alice", "expiry": 600}, [b"%d" % n for n in range(50)]
+    with Client(node, **session) as device, Client(node, user="bob") as source:
+        device.subscribe(f"{prefix}jobs")
+        source.publish("jobs", jobs[0])
+        device.receive(ack=False)
+        device.disconnect()
+        source.publish_all([("jobs", it) for it in jobs[1:]])
+        ask(node, 31, 2, Filters=[{"ResourceTypeFilter": TOPIC, "PatternTypeFilter": 1, "PrincipalFilter": "User:alice", "ResourceNameFilter": None,
+                                   "HostFilter": None, "Operation": READ, "PermissionType": 3}])
+    if prefix:
+        assert refusal(node, **session) == DENIED
+        allow(node, "alice", READ, TOPIC, "mqtt")
+    else:
+        with Client(node, **session) as device:
+            eventually(lambda: metric(node, "corelog_mqtt_catch_up_bytes_total") > 0, "the backlog is read")
+            device.ping()
+            allow(node, "alice", READ, TOPIC, "mqtt")
+            assert device.session_present and not device.messages and device.closed() == 0x89
+    with Client(node, **session) as device:
+        assert device.payloads(50) == jobs and dropped(node, "read_denied") == 0
+        if not prefix:
+            ask(node, 31, 2, Filters=[{"ResourceTypeFilter": TOPIC, "PatternTypeFilter": 1, "PrincipalFilter": "User:alice", "ResourceNameFilter": None,
+                                       "HostFilter": None, "Operation": READ, "PermissionType": 3}])
+            with Client(node, user="bob") as source:
+                source.publish("jobs", b"count", qos=0)
+                source.publish_all([("jobs", it) for it in jobs])
+            eventually(lambda: dropped(node, "read_denied") == 1, "the message with QoS 0 is dropped")
+            allow(node, "alice", READ, TOPIC, "mqtt")
+            assert device.payloads(50) == jobs
+
+
+def test_no_local_leaves_out_no_record_that_only_has_the_clients_headers(node):
+    with Paho(node, "site", "site/#", noLocal=True) as site:
+        site.client.publish("site/reading", b"35", 1).wait_for_publish(60)
+        consumer = KafkaConsumer(bootstrap_servers=node.address, auto_offset_reset="earliest", consumer_timeout_ms=60_000)
+        consumer.assign([TopicPartition("mqtt", 0)])
+        headers = next(consumer).headers
+        consumer.close()
+        produce(node, "mqtt", [b"forwarded"], key=b"site/reading", headers=headers)
+        produce(node, "mqtt", [b"named"], key=b"site/fan", headers=[("mqtt.client.id", b"site")])
+        assert site.payloads(2) == [b"forwarded", b"named"]
+
+
+def test_removed_records_count_once_and_a_qos_1_device_gets_no_pubrel(node):
+    for n in range(20):
+        with Client(node, f"d{n}", version=4, clean=False) as device, Client(node) as backend:
+            device.subscribe(f"d/{n}")
+            backend.publish(f"d/{n}")
+            device.receive(ack=False)
+            device.disconnect()
+    with Client(node) as backend:
+        backend.publish_all([(f"d/{n % 20}", b"removed") for n in range(980)])
+        delete_all(node)
+        backend.publish_all([(f"d/{n}", b"kept") for n in range(20)])
+    for n in range(20):
+        with Client(node, f"d{n}", version=4, clean=False) as device:
+            assert device.payloads(1) == [b"kept"]
+    assert dropped(node, "retention") == 1000 and "dropped MQTT messages reason=retention" in node.read_log()
+
+
+def test_a_key_closes_the_connection_of_a_refused_message(make_broker):
+    node = mqtt.listen(make_broker(corelog_mqtt_v3_close_on_refusal="true")).start()
+    with Client(node, version=4) as client, pytest.raises(mqtt.Closed):
+        client.publish("$SYS/a")
