@@ -58,6 +58,7 @@ pub const REQUIRED: &[&str] = &[
     "members fenced",
     "metadata logs truncated",
     "metadata snapshots fetched",
+    "MQTT ACLs changed",
     "MQTT connections left for a takeover",
     "MQTT histories checked",
     "MQTT messages delivered",

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 pub const PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
+const SASL_PORT: u16 = 9094;
 pub const MQTT_PORT: u16 = 1883;
 pub const CLUSTER_ID: &str = "c2ltdWxhdGVkLWNsdXN0ZQ";
 
@@ -83,8 +84,12 @@ impl Node {
     /// `voters` is given for a controller.
     pub fn new(id: u8, is_broker: bool, voters: Option<storage::Quorum>, mut settings: Vec<(&str, String)>) -> Self {
         let is_controller = voters.is_some();
-        let listeners =
-            [is_broker.then_some(("PLAINTEXT", PORT)), is_controller.then_some(("CONTROLLER", CONTROLLER_PORT))];
+        let has_logins = is_broker && settings.iter().any(|(key, _)| *key == "sasl.enabled.mechanisms");
+        let listeners = [
+            is_broker.then_some(("PLAINTEXT", PORT)),
+            has_logins.then_some(("SASL_PLAINTEXT", SASL_PORT)),
+            is_controller.then_some(("CONTROLLER", CONTROLLER_PORT)),
+        ];
         let listeners = listeners.iter().flatten().map(|(name, port)| format!("{name}://{}:{port}", address(id)));
         settings.extend([("node.id", id.to_string()), ("listeners", Vec::from_iter(listeners).join(","))]);
         let overrides: Vec<_> = settings.iter().map(|(key, value)| (*key, value.as_str())).collect();

@@ -106,6 +106,7 @@ fn choose_settings(
     settings.push(("log.dirs", LOG_DIRS[..1 + usize::from(features.moves || one_in(8))].join(",")));
     if features.mqtt {
         settings.push(("corelog.mqtt.listener", format!("0.0.0.0:{}", crate::node::MQTT_PORT)));
+        settings.extend(crate::workload::mqtt::access::SETTINGS.map(|(key, value)| (key, value.into())));
         settings.push(("corelog.mqtt.subscriber.queue.max.bytes", pick(&["1024", "1048576"]).into()));
     }
     for &(key, value) in required_by(situation) {

@@ -159,7 +159,11 @@ pub fn check_history(fleet: &Fleet, log: &Log) {
                 got.sort_unstable();
             }
             for part in got.chunk_by(|a, b| qos > 0 || a.1 == b.1) {
-                check_order(&what, part.iter().map(|it| it.0), qos == 1 || is_shared && qos == 0);
+                check_order(
+                    &what,
+                    part.iter().map(|it| it.0),
+                    qos == 1 || is_shared && qos == 0 || audience.iter().any(|it| !it.is_persistent),
+                );
             }
         }
     }

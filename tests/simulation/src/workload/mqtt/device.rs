@@ -68,7 +68,13 @@ impl Device {
             tracing::info!("{} makes attempt {attempt} at broker {}", self.name, broker.id);
             let opened = before(
                 clock::mono().plus_ms(patience_ms),
-                Connection::open(broker, &self.name, self.is_persistent, will),
+                Connection::open(
+                    broker,
+                    &self.name,
+                    self.is_persistent,
+                    will,
+                    will.is_none().then_some(super::access::USER),
+                ),
             )
             .await;
             if let Some((mut connection, is_present)) = opened.flatten() {
@@ -85,6 +91,7 @@ impl Device {
     fn note_accepted(&self, is_present: bool) {
         let state = &mut *self.state.borrow_mut();
         state.accepted.push(state.attempts);
+        state.has_session &= self.is_persistent;
         state.has_lost_session |= state.has_session && !is_present;
         state.has_session |= self.is_persistent && matches!(self.role, Role::Publisher { .. });
     }
@@ -137,7 +144,8 @@ impl Device {
         match self.role {
             Role::Publisher { .. } => self.publish(connection, self.topic("status"), ONLINE, 1).await,
             Role::Subscriber { .. } if self.state.borrow().has_session && !one_in(4) => Some(()),
-            Role::Subscriber { filter } => connection.subscribe(filter, 2).await,
+            // A session that ends takes its QoS 2 messages along.
+            Role::Subscriber { filter } => connection.subscribe(filter, 1 + u8::from(self.is_persistent)).await,
         }
     }
 
@@ -182,7 +190,7 @@ impl State {
                 self.unreleased.remove(&id);
                 return Some((PUBCOMP, id));
             }
-            SUBACK => self.has_session = frame.body[..] == [2],
+            SUBACK => self.has_session |= frame.body[..] != [0x80],
             other => panic!("an MQTT packet that begins with {other:#x}"),
         }
         None

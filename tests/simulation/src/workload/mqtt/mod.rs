@@ -1,5 +1,6 @@
 //! MQTT devices, and Kafka transactions on their topic. `checks` has the invariants.
 
+pub mod access;
 mod checks;
 mod device;
 mod wire;
@@ -54,6 +55,10 @@ impl Fleet {
         while !fleet.devices.iter().all(|it| it.state.borrow().has_session) {
             pause(50..100).await;
         }
+        if fleet.devices.len() > 1 && one_in(2) {
+            fleet.add("visitor".into(), MEMBER, false);
+        }
+        fleet.tasks.extend(one_in(2).then(|| spawn(access::change_repeatedly(Client::new(cluster)))));
         (0..3).for_each(|qos| fleet.add(format!("qos{qos}"), Role::Publisher { qos }, qos == 2 || one_in(2)));
         for job in 0..pick(&[0, 0, 1, 2]) {
             fleet.tasks.push(spawn(produce(Client::new(cluster), job, fleet.outcomes.clone())));
@@ -108,7 +113,7 @@ impl Fleet {
     }
 
     async fn read_retained(&self, count: usize) -> Option<BTreeMap<String, Payload>> {
-        let (mut connection, _) = Connection::open(self.cluster.any_broker(), "", false, None).await?;
+        let (mut connection, _) = Connection::open(self.cluster.any_broker(), "", false, None, None).await?;
         connection.subscribe("status/+", 0).await?;
         let mut retained = BTreeMap::new();
         while retained.len() < count {

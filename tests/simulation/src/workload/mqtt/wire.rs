@@ -61,22 +61,24 @@ fn string(bytes: impl AsRef<[u8]>) -> Vec<u8> {
 }
 
 impl Connection {
-    /// With Session Present. A will is retained, with QoS 1.
+    /// With Session Present. A will is retained, with QoS 1. A user's password is its name.
     pub async fn open(
         broker: &Node,
         client_id: &str,
         is_persistent: bool,
         will: Option<(&str, Payload)>,
+        user: Option<&str>,
     ) -> Option<(Self, bool)> {
         let stream = net::connect(&broker.machine.address().to_string(), MQTT_PORT).await.ok()?;
         let mut this = Self { stream, assembler: Assembler::default() };
-        let flags = u8::from(!is_persistent) << 1 | will.map_or(0, |_| 0x2c);
+        let flags = u8::from(!is_persistent) << 1 | will.map_or(0, |_| 0x2c) | user.map_or(0, |_| 0xc0);
+        let login = user.map(|user| string(user).repeat(2)).unwrap_or_default();
         let will = will.map(|(topic, payload)| [string(topic), string(payload.encode())].concat()).unwrap_or_default();
-        this.send(CONNECT, &[&string("MQTT"), &[4, flags, 0, 0], &string(client_id), &will]).await?;
+        this.send(CONNECT, &[&string("MQTT"), &[4, flags, 0, 0], &string(client_id), &will, &login]).await?;
         match this.receive().await?.body[..] {
             [is_present, 0] => Some((this, is_present == 1)),
-            // Server unavailable.
-            [0, 3] => None,
+            // Server unavailable, or not authorized.
+            [0, 3 | 5] => None,
             ref other => panic!("CONNACK {other:?} for {client_id}"),
         }
     }
