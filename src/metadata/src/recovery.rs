@@ -12,6 +12,8 @@ use corelog_protocol::messages::{BrokerRegistrationChangeRecord, ConfigRecord, P
 
 /// The least jump of a partition's leader epoch.
 pub const EPOCH_STEP: i32 = 100_000;
+/// After so many elections without a record, a leader takes its log for that of another history. A mistake only costs a jump.
+const ELECTIONS_MAX: i32 = 100;
 /// A producer id that was handed out twice would get its records dropped as duplicates.
 const PRODUCER_ID_STEP: i64 = 1_000_000_000;
 /// A second recovery from the same state must not repeat the ids of the first, so they follow the clock. They stay below 2^53.
@@ -36,6 +38,12 @@ pub fn is_read_only_copy(image: &MetadataImage) -> bool {
 /// Whether a record of `epoch` is from before a recovery of a partition that is now in `current`.
 pub fn is_inherited(epoch: LeaderEpoch, current: LeaderEpoch) -> bool {
     current.0.saturating_sub(epoch.0) >= EPOCH_STEP
+}
+
+/// Whether a log whose last record has `epoch` may have been written after another recovery from the same metadata. Its leader then
+/// asks for a further jump.
+pub fn is_of_other_recovery(epoch: LeaderEpoch, current: LeaderEpoch) -> bool {
+    !is_inherited(epoch, current) && !(0..ELECTIONS_MAX).contains(&current.0.saturating_sub(epoch.0))
 }
 
 pub fn hold_record() -> MetadataRecord {

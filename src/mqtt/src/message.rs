@@ -87,6 +87,14 @@ fn checksum(key: &[u8], value: &[u8]) -> String {
     format!("{:08x}", crc32c::crc32c_append(crc32c::crc32c(key), value))
 }
 
+/// Tells a stored message from another that a truncation has put in its place. It reads little of a large one, and is never 0.
+pub fn fingerprint(topic: &str, payload: &[u8]) -> u32 {
+    const END_BYTES: usize = 128;
+    let (head, rest) = payload.split_at(payload.len().min(END_BYTES));
+    let parts = [topic.as_bytes(), head, &rest[rest.len().saturating_sub(END_BYTES)..]];
+    parts.into_iter().fold(payload.len() as u32, crc32c::crc32c_append).max(1)
+}
+
 pub fn is_retained(record: &Record<'_>) -> bool {
     header(record, RETAIN) == Some(b"true")
 }
@@ -168,6 +176,10 @@ impl Message {
     pub fn has_content_of(&self, other: &Self) -> bool {
         (&self.payload, &self.properties, self.qos, self.expires_at)
             == (&other.payload, &other.properties, other.qos, other.expires_at)
+    }
+
+    pub fn fingerprint(&self) -> u32 {
+        fingerprint(&self.topic, &self.payload)
     }
 
     /// An estimate of its memory.

@@ -400,8 +400,8 @@ def test_what_exceeds_a_limit_is_refused_or_skipped(node):
         assert [client.publish("small/a", bytes(size)) for size in (1000, 100, 10)] == [0x97, 0, 0]
         assert client.receive().payload == bytes(10) and dropped(node, "too_large") == 1
         refused = dropped(node, "publish_refused")
-        assert [old.publish("small/a", bytes(size), qos) for size, qos in ((1000, 1), (1000, 2), (11, 1))] == [0, 0, 0]
-        assert client.receive().payload == bytes(11) and dropped(node, "publish_refused") == refused + 2
+        assert [old.publish("small/a", bytes(size), qos) for size, qos in ((1000, 1), (1000, 2), (2 << 20, 1), (11, 1))] == [0] * 4
+        assert client.receive().payload == bytes(11) and dropped(node, "publish_refused") == refused + 3
 
 
 def test_the_internal_topics_stay_compacted(node):

@@ -64,7 +64,7 @@ def node(make_broker):
 @pytest.fixture(scope="module")
 def cluster(module_clusters):
     cluster = module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], min_insync_replicas=1, corelog_shards=2,
-                              corelog_mqtt_topic_rules="cut/# -> cut, half/# -> half")
+                              corelog_mqtt_topic_rules="cut/# -> cut, half/# -> half, flight1/# -> flight1, flight2/# -> flight2")
     for broker in cluster.brokers:
         mqtt.listen(broker)
     cluster.start()
@@ -94,6 +94,46 @@ def test_a_session_goes_back_to_where_its_log_was_cut_and_gets_no_record_of_anot
         backend.publish_all([("devices/b", b"for b")] * 10 + [("devices/a", it) for it in commands])
     with Client(node, "a", expiry=600) as device:
         assert device.payloads(20) == commands and dropped(node, "truncated") == 1
+
+
+def test_a_worker_gets_no_other_job_under_the_packet_id_of_a_lost_one(node):
+    with Client(node) as backend, Client(node, "a", expiry=600) as worker:
+        worker.subscribe("$share/g/jobs", options=2)
+        backend.publish("jobs", b"lost", 2)
+        worker.receive(ack=False)
+        worker.disconnect()
+    node.stop()
+    node.start().kill()
+    os.truncate(next(node.data.glob("mqtt-0/*.log")), 0)
+    (node.data / "recovery-point-offset-checkpoint").unlink()
+    with Client(node.start()) as backend:
+        backend.publish("jobs", b"new", 2)
+    with Client(node, "a", expiry=600) as worker:
+        worker.expect(mqtt.PUBREL)
+        assert worker.receive()[1:5] == (b"new", 2, False, False)
+
+
+@pytest.mark.parametrize("qos", [1, 2])
+def test_what_is_in_flight_in_a_partition_without_a_leader_holds_up_nothing_else(cluster, qos):
+    topic = f"flight{qos}"
+    cluster.create_topic(topic, [[1], [3]])
+    send = lambda partition, job: produce(cluster[1 + 2 * partition], topic, [job], key=b"%s/a" % topic.encode(), partition=partition, headers=[("mqtt.qos", b"2")])
+    with Client(cluster[1], topic, expiry=600) as worker:
+        worker.subscribe(f"$share/g/{topic}/#", options=qos)
+        send(1, b"waits")
+        worker.receive(ack=False)
+        cluster[3].stop()
+        worker.disconnect()
+    send(0, b"goes on")
+    with Client(cluster[2], topic, expiry=600) as worker:
+        assert worker.receive(ack=qos == 1).payload == b"goes on"
+        cluster[3].start()
+        if qos == 1:
+            assert worker.payloads(1) == [b"waits"]
+            return
+        worker.closed()
+    with Client(cluster[2], topic, expiry=600) as worker:
+        assert worker.payloads(2) == [b"waits", b"goes on"]
 
 
 def test_a_connected_device_gets_what_is_written_after_an_unclean_election(cluster):

@@ -116,6 +116,7 @@ def test_a_hold_does_not_fill_the_disk(make_disk, make_node, tmp_path):
     assert topic.configure(retention_ms=1) == 0
     let_retention_run(node, "new", **LOCAL)
     topic.check_records()
+    node.broker.restart(log_retention_check_interval_ms=3_600_000)
     (disk.path / "other").write_bytes(bytes(shutil.disk_usage(disk.path).free - (512 << 10)))
     topic.wait_for_offset(EARLIEST, 40)
     assert health(node.broker)["recovery_hold"]["deleted_for_space"] and "about to fill" in "".join(as_doctor(node))
@@ -133,7 +134,7 @@ def test_no_restore_of_a_backup_gives_an_id_or_a_leader_epoch_again(make_node, t
         same_topic(topic, started(node))
     assert producers == sorted(set(producers)) and min(epochs[1:]) >= epochs[0] + 100_000
     assert schemas[0][0] == first + 1 and all(third == second + 1 for second, third in schemas)
-    assert min(second for second, _ in schemas[1:]) >= first + 100_000
+    assert min(second for second, _ in schemas[1:]) >= first + 100_000 and schemas[1] != schemas[2]
 
 
 def test_a_restored_cluster_is_held_on_every_broker_and_a_restored_voter_holds_nothing(make_cluster):
@@ -296,6 +297,56 @@ def test_a_node_from_a_snapshot_that_has_passed_the_end_of_its_store_keeps_its_o
         consumer.close()
 
 
+def test_no_recovery_is_accepted_and_no_old_retention_applied_before_the_store_has_answered(minio, make_node, tmp_path):
+    with Proxy(minio) as proxy:
+        node = started(make_node(**(bucket := minio.bucket()).properties(proxy.port)))
+        topic = Topic(node, "t").write(20).wait_until_remote()
+        node.broker.stop()
+        proxy.fault = lambda *_: (503, "ServiceUnavailable")
+        assert started(node) and topic.configure(retention_ms=1) == 0
+        node.broker.stop()
+        shutil.copytree(node.broker.data, tmp_path / "snapshot")
+        assert started(node) and topic.configure(retention_ms=-1) == 0
+        proxy.fault = lambda *_: None
+        same_topic(topic, node).write(20).wait_until_remote()
+        node.broker.kill()
+        shutil.rmtree(node.broker.data)
+        (tmp_path / "snapshot").rename(node.broker.data)
+        objects, proxy.fault = bucket.keys(".log"), lambda *_: (503, "ServiceUnavailable")
+        same_topic(topic, started(node)).wait_for_offset(LATEST, 20)
+        proxy.fault = lambda *_: None
+        wait_for_error(node, "snapshot of the disk")
+        let_retention_run(node, "new")
+        assert len(objects) == 4 and set(objects) <= set(bucket.keys(".log"))
+        node.broker.stop()
+        as_printed("take-ownership", node)
+        proxy.fault = lambda *_: (503, "ServiceUnavailable")
+        refusal = accept("accept", started(node).broker)
+        assert refusal.code == 1 and "does not know all segments of t-0" in refusal.out
+
+
+def test_every_recovery_of_a_quorum_from_one_copy_holds_the_records_and_takes_writes(make_cluster, tmp_path):
+    cluster = make_cluster(CORELOG_NODE, CORELOG_NODE, controllers=[CORELOG_NODE], **QUICK).start()
+    [controller], topic = cluster.controllers, Topic(cluster, "t", [1, 2], min_insync_replicas=2, **LOCAL)
+    controller.stop()
+    shutil.copytree(controller.data / "__cluster_metadata-0", tmp_path / "older")
+    cluster.properties |= {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": controller.controller_address}
+    epochs = []
+    for _ in range(2):
+        for node in cluster.nodes:
+            node.kill()
+            shutil.rmtree(node.data / "__cluster_metadata-0")
+        shutil.copytree(tmp_path / "older", controller.data / "__cluster_metadata-0")
+        run([CORELOG, "storage", "recover-quorum", "--config", controller.file, "--execute"])
+        cluster.start().wait_for_isr("t")
+        topic.write(20)
+        epochs.append(cluster.wait_for_state("t", lambda state: state.leader > 0, "a leader").leader_epoch)
+    assert epochs[1] >= epochs[0] + 100_000
+    assert topic.configure(retention_ms=1) == 0
+    let_retention_run(cluster, "new", **LOCAL)
+    topic.check_records()
+
+
 def test_old_offsets_of_groups_expire_only_after_the_hold(make_node, tmp_path):
     node = started(make_node(offsets_topic_num_partitions=1))
     Topic(node, "t", **LOCAL).write(5)
@@ -427,7 +478,7 @@ def test_emptied_brokers_get_their_schemas_back(make_cluster, root):
     cluster[1].start()
     topic.wait_for_offset(LATEST, 10)
     assert "Order" in wait_for(lambda: call(f"/schemas/ids/{first}"), "the schema is back", 60)["schema"]
-    assert register("Refund") > first
+    assert register("Refund") >= first + 100_000
 
 
 def test_a_backup_with_an_old_retention_deletes_nothing_from_a_versioned_bucket_that_refuses_quoted_etags(minio, make_node, tmp_path):

@@ -37,13 +37,15 @@ pub async fn take_repeatedly(cluster: Rc<Cluster>) {
             // The files of deleted segments may still be there.
             let start = machine.with_disk(|| staged_start(id, partition, is_tiered));
             expected.retain(|(batch, _)| batch.offset >= start);
-            // So may those of a replica that was just reassigned.
+            // So may those of a replica that was just reassigned, also if it is being added again.
             let image = broker_shard_on(machine).map(|shard| shard.image());
             let state = image.as_ref().and_then(|image| image.topic_by_name(TOPIC)?.partition(partition as i32));
-            expected.retain(|_| state.is_none_or(|state| state.replicas.contains(&broker)));
+            expected.retain(|_| {
+                state.is_none_or(|it| it.replicas.contains(&broker) && !it.adding_replicas.contains(&broker))
+            });
             let missing =
                 expected.iter().find(|it| now.contains(it) && !staged.iter().any(|(batch, _)| *batch == it.0));
-            assert_eq!(missing, None, "the backup of {name} is incomplete");
+            assert_eq!(missing, None, "the backup of {name} on broker {broker} is incomplete");
             count("backups staged");
         });
     }

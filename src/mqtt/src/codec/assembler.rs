@@ -5,6 +5,7 @@ use super::reader::varint;
 use super::{ProtocolError, Reason};
 use bytes::{Bytes, BytesMut};
 
+const PUBLISH: u8 = 0x30;
 const PING_REQUEST: u8 = 0xc0;
 
 /// One packet that is not decoded yet.
@@ -24,6 +25,8 @@ pub struct Assembler {
     partial: Vec<u8>,
     /// Whole packets that [`Self::take_pings`] has passed.
     passed: BytesMut,
+    /// What is left of a payload that is discarded.
+    to_skip: usize,
 }
 
 impl Assembler {
@@ -50,6 +53,33 @@ impl Assembler {
         Ok(Some(frame(packet.freeze(), header)))
     }
 
+    /// As [`Self::next_frame`], but a PUBLISH of MQTT 3.1.1 that is too large comes without its payload, and with true.
+    pub fn next_frame_or_head(&mut self, bytes_max: usize) -> Result<Option<(Frame, bool)>, ProtocolError> {
+        let result = self.next_frame(bytes_max);
+        let is_publish = self.partial.first().or(self.chunk.first()).is_some_and(|byte| byte & 0xf0 == PUBLISH);
+        if !is_publish || !result.as_ref().is_err_and(|error| error.reason == Reason::PacketTooLarge) {
+            return Ok(result?.map(|frame| (frame, false)));
+        }
+        loop {
+            let (mut needed, known) = (self.partial.len() + 1, lengths(&self.partial, usize::MAX)?);
+            if let Some((header, total)) = known
+                && let Some(&[high, low]) = self.partial.get(header..header + 2)
+            {
+                let packet_id_bytes = if self.partial[0] & 6 == 0 { 0 } else { 2 };
+                needed = total.min(header + 2 + usize::from(u16::from_be_bytes([high, low])) + packet_id_bytes);
+                if needed == self.partial.len() {
+                    self.to_skip = total - needed;
+                    return Ok(Some((frame(std::mem::take(&mut self.partial).into(), header), true)));
+                }
+            }
+            if self.chunk.is_empty() {
+                return Ok(None);
+            }
+            let piece = self.take((needed - self.partial.len()).min(self.chunk.len()));
+            self.partial.extend_from_slice(&piece);
+        }
+    }
+
     /// Removes and counts the PINGREQ packets, and keeps the others in order. More bytes can then be pushed.
     /// [`Self::next_frame`] reports an error again in its turn.
     pub fn take_pings(&mut self, bytes_max: usize) -> Result<usize, ProtocolError> {
@@ -67,6 +97,9 @@ impl Assembler {
     }
 
     fn cut_frame(&mut self, bytes_max: usize) -> Result<Option<Frame>, ProtocolError> {
+        if self.to_skip > 0 {
+            self.to_skip -= self.take(self.to_skip.min(self.chunk.len())).len();
+        }
         if self.partial.is_empty()
             && let Some((header, total)) = lengths(&self.chunk, bytes_max)?
             && total <= self.chunk.len()
@@ -115,6 +148,20 @@ fn lengths(bytes: &[u8], bytes_max: usize) -> Result<Option<(usize, usize)>, Pro
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_publish_that_is_too_large_loses_only_its_payload_however_the_bytes_arrive() {
+        let bytes = [&[0x32, 100, 0, 1, b'a', 0, 7][..], &[0x40; 95], &[0x40, 2, 0, 1]].concat();
+        for size in 1..=bytes.len() {
+            let (mut assembler, mut frames) = (Assembler::default(), Vec::new());
+            for chunk in bytes.chunks(size) {
+                assembler.push(Bytes::copy_from_slice(chunk));
+                frames.extend(std::iter::from_fn(|| assembler.next_frame_or_head(10).unwrap()));
+            }
+            let frames = Vec::from_iter(frames.iter().map(|(frame, is_head)| (&frame.body[..], *is_head)));
+            assert_eq!(frames, [(&bytes[2..7], true), (&[0, 1][..], false)]);
+        }
+    }
 
     #[test]
     fn pings_are_taken_and_the_other_packets_keep_their_order_however_the_bytes_arrive() {

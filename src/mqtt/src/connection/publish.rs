@@ -56,7 +56,7 @@ impl Connection {
             && (batch.exactly_once.len() < SAVED_MESSAGES_GUARANTEED || self.subscriber.may_save_more())
     }
 
-    pub(super) fn publish(&self, mut publish: Publish, batch: &mut Batch) -> Result<(), End> {
+    pub(super) fn publish(&self, mut publish: Publish, is_too_large: bool, batch: &mut Batch) -> Result<(), End> {
         let (context, publishing, mut inbound) = (self.context(), &self.clients.publishing, self.inbound.borrow_mut());
         inbound.apply_alias(&mut publish)?;
         let route =
@@ -67,10 +67,11 @@ impl Connection {
         let (packet_id, is_exactly_once) = (publish.packet_id, publish.qos == Qos::ExactlyOnce);
         let kind = if is_exactly_once { AckKind::PubRec } else { AckKind::PubAck };
         let ack = (publish.qos != Qos::AtMostOnce).then_some((kind, packet_id));
-        let message = if is_exactly_once
-            && (inbound.received.contains_key(&packet_id) || batch.exactly_once.contains(&packet_id))
-        {
+        let known = inbound.received.get(&packet_id).copied().filter(|_| is_exactly_once);
+        let message = if known == Some(None) || is_exactly_once && batch.exactly_once.contains(&packet_id) {
             Err(Reason::Success)
+        } else if is_too_large {
+            Err(Reason::QuotaExceeded)
         } else if self.clients.access.may_publish(&self.user, &publish.topic, route) {
             let needs_checksum = self.is_bridge || self.subscriber.has_had_no_local();
             Ok(Message { needs_checksum, ..Message::new(publish, route, || clock::now().wall) })
@@ -82,13 +83,14 @@ impl Connection {
         // Version 3.1.1 cannot tell the client of a limit, so it has one only while memory is short.
         let is_limited = || self.version == Version::V5 || !self.subscriber.may_save_more();
         let unreleased = inbound.received.len() + batch.exactly_once.len();
-        if is_new && unreleased >= context.config().receive_maximum.into() && is_limited() {
+        if is_new && known.is_none() && unreleased >= context.config().receive_maximum.into() && is_limited() {
             return Err(
                 ProtocolError::new(Reason::ReceiveMaximumExceeded, "too many QoS 2 messages are not released").into()
             );
         }
-        let is_plain =
-            |it: &&Message| batch.is_empty() && !it.retain && !(is_exactly_once && self.session.is_persistent());
+        let is_plain = |it: &&Message| {
+            batch.is_empty() && !it.retain && known.is_none() && !(is_exactly_once && self.session.is_persistent())
+        };
         match message.as_ref().ok().filter(is_plain).and_then(|it| Some((it, publishing.topics.partition_of(it)?))) {
             Some((message, partition)) => {
                 inbound.received.extend(is_new.then_some((packet_id, None)));
@@ -117,6 +119,7 @@ impl Connection {
 
     /// Empties the batch.
     pub(super) async fn publish_batch(self: &Rc<Self>, batch: &mut Batch) -> Result<(), End> {
+        self.resolve_repeated(batch).await?;
         batch.exactly_once.clear();
         let mut routed = self.route_all(std::mem::take(&mut batch.entries)).await?;
         let retained = routed.iter().map(|(_, entry)| entry.as_ref().ok().map(|(it, _)| (&*it.topic, it.retain)));
@@ -148,6 +151,25 @@ impl Connection {
             }
         }
         batch.charge.set(0);
+        Ok(())
+    }
+
+    /// For QoS 2 messages whose intents are from an earlier connection, and whose partitions had no leader at CONNECT.
+    async fn resolve_repeated(&self, batch: &mut Batch) -> Result<(), Unavailable> {
+        let intent_of = |id: &u16| Some((*id, Some((*self.inbound.borrow().received.get(id)?)?)));
+        let repeated = Vec::from_iter(batch.exactly_once.iter().filter_map(intent_of));
+        if repeated.is_empty() {
+            return Ok(());
+        }
+        let stored = Box::pin(resolve_intents(self.context(), repeated.clone())).await?;
+        let received = &mut self.inbound.borrow_mut().received;
+        repeated.iter().for_each(|(id, _)| _ = received.remove(id));
+        received.extend(stored.iter().map(|id| (*id, None)));
+        for (_, entry) in
+            batch.entries.iter_mut().filter(|(ack, _)| exactly_once_id(*ack).is_some_and(|id| stored.contains(&id)))
+        {
+            *entry = Err(Reason::Success);
+        }
         Ok(())
     }
 

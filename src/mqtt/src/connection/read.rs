@@ -4,7 +4,7 @@ use super::inbound::{Gate, Inbound};
 use super::publish::Batch;
 use super::{Connection, End};
 use crate::buffers::GUARANTEED_BYTES;
-use crate::codec::{AckKind, Assembler, Frame, Packet, ProtocolError, Reason, decode, encode};
+use crate::codec::{AckKind, Assembler, Frame, Packet, ProtocolError, Reason, Version, decode, encode};
 use crate::context::{OPERATION_TIMEOUT, until, within};
 use crate::topics::is_shared;
 use crate::usage::Reservation;
@@ -73,14 +73,14 @@ impl Connection {
         }
         while self.inbound.borrow().has_room()
             && self.has_room_in(batch)
-            && let Some(mut frame) = assembler.next_frame(self.context().config().packet_bytes_max)?
+            && let Some((mut frame, is_too_large)) = self.next_frame(assembler)?
         {
             self.silent_since.set(None);
             // PUBREL, SUBSCRIBE and UNSUBSCRIBE with DUP.
             if self.is_3_1 && matches!(frame.first_byte, 0x6a | 0x8a | 0xaa) {
                 frame.first_byte &= !8;
             }
-            match self.handle(&frame, batch)? {
+            match self.handle(&frame, is_too_large, batch)? {
                 Step::Done => {}
                 step => return Ok(step),
             }
@@ -88,10 +88,19 @@ impl Connection {
         Ok(Step::Done)
     }
 
-    fn handle(self: &Rc<Self>, frame: &Frame, batch: &mut Batch) -> Result<Step, End> {
+    /// A client of MQTT 3.1.1 does not know the limit, and would send a message that is too large again for ever.
+    fn next_frame(&self, assembler: &mut Assembler) -> Result<Option<(Frame, bool)>, ProtocolError> {
+        let config = self.context().config();
+        if self.version == Version::V3 && !config.closes_on_refusal {
+            return assembler.next_frame_or_head(config.packet_bytes_max);
+        }
+        Ok(assembler.next_frame(config.packet_bytes_max)?.map(|frame| (frame, false)))
+    }
+
+    fn handle(self: &Rc<Self>, frame: &Frame, is_too_large: bool, batch: &mut Batch) -> Result<Step, End> {
         match decode(frame, self.version)? {
             Packet::Publish(publish) => {
-                self.publish(publish, batch)?;
+                self.publish(publish, is_too_large, batch)?;
                 if let Some(end) = self.clients.access.throttle(&self.user, QuotaType::Produce, frame.body.len()) {
                     return Ok(Step::Wait(Box::pin(async move {
                         runtime::sleep_until(end).await;

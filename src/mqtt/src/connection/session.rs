@@ -8,10 +8,11 @@ use crate::buffers::GUARANTEED_BYTES;
 use crate::codec::Reason;
 use crate::context::{Unavailable, until};
 use crate::delivery::{self, Delivery};
+use crate::log::{self, Position};
 use crate::sessions::{Content, OpenRequest, SavedDelivery, Sessions, State, Will};
 use crate::topics::{Trie, filter_of, share_name};
 use crate::usage::subscription_bytes;
-use corelog_base::{Instant, TopicIdPartition};
+use corelog_base::Instant;
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
@@ -109,6 +110,10 @@ impl Connection {
 
     async fn resume(self: &Rc<Self>, mut state: State) -> Result<(), End> {
         let (fanout, inbound) = (&self.clients.fanout, std::mem::take(&mut state.inbound));
+        let is_leaderless = |position: Position| log::is_leaderless(self.context(), &position.partition);
+        let (unresolved, inbound): (Vec<_>, Vec<_>) =
+            inbound.into_iter().partition(|(_, it)| it.is_some_and(|it| is_leaderless(it.from)));
+        self.inbound.borrow_mut().received.extend(unresolved);
         let received = publish::resolve_intents(self.context(), inbound).await?;
         self.inbound.borrow_mut().received.extend(received.into_iter().map(|packet_id| (packet_id, None)));
 
@@ -121,7 +126,8 @@ impl Connection {
         let until_subscribed = usage.reserve(user, bytes);
         let interests = fanout.follow(state.subscriptions.iter().map(|it| &*it.text));
         let unchecked = fanout.reach(&interests, &mut state).await?;
-        let is_unchecked = |it: &SavedDelivery| unchecked.contains(&it.position.partition);
+        let is_unchecked =
+            |it: &SavedDelivery| unchecked.contains(&it.position.partition) || is_leaderless(it.position);
         let (unreadable, outbound): (Vec<_>, Vec<_>) =
             std::mem::take(&mut state.outbound).into_iter().partition(|(_, it)| it.as_ref().is_some_and(is_unchecked));
         let deliveries = self.load(&state, outbound.clone()).await?;
@@ -139,7 +145,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads the session's stored messages. Where no leader epoch shows that a record is still the same, it has to match.
+    /// Reads the session's stored messages. Where no fingerprint shows that a record is still the same, it has to match.
     async fn load(
         &self,
         state: &State,
@@ -147,11 +153,11 @@ impl Connection {
     ) -> Result<Vec<(u16, Option<Delivery>)>, Unavailable> {
         let mut filters = Trie::default();
         filters_of(state).filter(|_| !saved.is_empty()).for_each(|filter| _ = filters.insert(filter, ()));
-        let is_wanted = |partition: &TopicIdPartition, name: &str| {
+        let is_wanted = |name: &str, is_same: bool| {
             let mut matches = false;
             filters.for_each_match(name, &mut |()| matches = true);
             // A message that is in flight outlasts its subscription.
-            matches || state.epochs.contains_key(partition) && self.clients.access.may_resume(&self.user, name)
+            matches || is_same && self.clients.access.may_resume(&self.user, name)
         };
         delivery::load(&self.clients.fanout, saved, is_wanted).await
     }

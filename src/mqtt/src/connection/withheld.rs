@@ -11,7 +11,9 @@ use corelog_ring::runtime;
 use futures_lite::future::or;
 use std::rc::Rc;
 
-/// They come from the stored session or from its bounded queue.
+/// Beyond so many, denied messages from a former topic pause their partition.
+const REMAPPED_MAX: usize = 1000;
+
 pub(super) struct Withheld {
     /// 0 if it has none yet.
     pub packet_id: u16,
@@ -49,14 +51,17 @@ impl Connection {
     pub(super) fn keep_denied(self: &Rc<Self>, delivery: &Delivery) -> bool {
         let (this, topic) = (Rc::downgrade(self), delivery.message.route);
         let is_allowed = move || this.upgrade().is_some_and(|it| it.clients.access.may_read(&it.user, topic));
-        match delivery.origin {
-            _ if delivery.qos == Qos::AtMostOnce => false,
-            Origin::Log(_) => self.subscriber.pause_at(delivery, is_allowed),
-            Origin::Listed if self.session.is_persistent() => {
-                self.withhold(0, delivery.saved(), Some(topic));
-                true
-            }
-            Origin::Listed | Origin::Retained | Origin::Shared(_) => false,
+        let withholds = match delivery.origin {
+            _ if delivery.qos == Qos::AtMostOnce => return false,
+            // The partition's other messages may be allowed.
+            Origin::Log(_) => self.subscriber.is_remapped(delivery) && self.withheld.borrow().len() < REMAPPED_MAX,
+            Origin::Listed => true,
+            Origin::Retained | Origin::Shared(_) => return false,
+        };
+        if withholds && self.session.is_persistent() {
+            self.withhold(0, delivery.saved(), Some(topic));
+            return true;
         }
+        self.subscriber.pause_at(delivery, is_allowed)
     }
 }

@@ -27,10 +27,9 @@ pub use subscriber::Subscriber;
 use crate::codec::{Qos, RetainHandling, SubscriptionOptions};
 use crate::context::{OPERATION_TIMEOUT, Unavailable, poll_until, within};
 use crate::log::{self, Cursor, Position, READ_BYTES_MAX, TRUNCATED};
-use crate::message::Message;
+use crate::message::{self, Message};
 use crate::sessions::{Holder, SAVED_MESSAGES_GUARANTEED, SavedDelivery};
 use crate::stats::DropReason;
-use corelog_base::TopicIdPartition;
 use corelog_base::topic::MQTT_RETAINED_TOPIC;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -110,17 +109,24 @@ impl Delivery {
 
     pub fn saved(&self) -> SavedDelivery {
         let subscription_ids = self.subscription_ids.to_vec();
-        SavedDelivery { position: self.position, qos: self.qos, retain: self.retain, subscription_ids, follows: None }
+        SavedDelivery {
+            position: self.position,
+            qos: self.qos,
+            retain: self.retain,
+            subscription_ids,
+            follows: None,
+            fingerprint: self.message.fingerprint(),
+        }
     }
 }
 
 /// Reads messages that some broker has delivered or dealt, and waits until this one can read them. `None` stands for one
-/// that is no longer in the log, or whose place has a record that is not `is_wanted` by its partition and its MQTT topic. It
-/// also fails while there is no memory for them.
+/// that is no longer in the log, or whose place has another record. `is_wanted` gets its MQTT topic, and whether a fingerprint
+/// proves it the same. It also fails while there is no memory for them.
 pub async fn load(
     fanout: &Fanout,
     saved: Vec<(u16, Option<SavedDelivery>)>,
-    is_wanted: impl Fn(&TopicIdPartition, &str) -> bool,
+    is_wanted: impl Fn(&str, bool) -> bool,
 ) -> Result<Vec<(u16, Option<Delivery>)>, Unavailable> {
     let (context, mut chunk) = (&*fanout.context, None::<Arc<log::Chunk>>);
     let mut loaded: Vec<_> = saved.iter().map(|(packet_id, _)| (*packet_id, None)).collect();
@@ -142,7 +148,7 @@ pub async fn load(
     let _turn = within(OPERATION_TIMEOUT, in_turn).await?;
     let (retained, held) = (log::state_partition(context, MQTT_RETAINED_TOPIC), context.outbound.charge());
     let (read_bytes, mut lost_end) = (if wanted.len() > 1 { READ_BYTES_MAX } else { 1 }, None);
-    for (index, SavedDelivery { position, qos, retain, subscription_ids, follows }) in wanted {
+    for (index, SavedDelivery { position, qos, retain, subscription_ids, follows, fingerprint }) in wanted {
         if position.offset == TRUNCATED {
             context.count_dropped(DropReason::Truncated, 1);
             continue;
@@ -155,7 +161,9 @@ pub async fn load(
         }
         let found = chunk.as_ref().and_then(|chunk| {
             let record = chunk.record_at(position.offset)?;
-            let name = std::str::from_utf8(record.key?).ok().filter(|name| is_wanted(&position.partition, name))?;
+            let name = std::str::from_utf8(record.key?).ok()?;
+            let is_same = fingerprint == message::fingerprint(name, record.value.unwrap_or_default());
+            ((is_same || fingerprint == 0) && is_wanted(name, is_same)).then_some(())?;
             Some(fanout.large_messages.admit_record(
                 position,
                 (name, context.shared.routing.route(name)?),

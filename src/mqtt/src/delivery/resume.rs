@@ -157,13 +157,15 @@ impl Subscriber {
     }
 
     /// For a delivery that an ACL denies, and that has just left the queue. Its partition stays in the log from there on, until
-    /// `is_allowed`. False if that cannot be done, or if the ACL is that of another topic.
+    /// `is_allowed`. False if that cannot be done.
     pub fn pause_at(self: &Rc<Self>, delivery: &Delivery, is_allowed: impl Fn() -> bool + 'static) -> bool {
-        let (partition, route) = (delivery.position.partition, delivery.message.route);
-        let epoch =
-            self.subscriptions.borrow().iter().flat_map(|it| &it.interest.topics).find_map(|followed| {
-                followed.epochs.borrow().get(&partition).copied().filter(|_| followed.topic == route)
-            });
+        let partition = delivery.position.partition;
+        let epoch = self
+            .subscriptions
+            .borrow()
+            .iter()
+            .flat_map(|it| &it.interest.topics)
+            .find_map(|followed| followed.epochs.borrow().get(&partition).copied());
         let Some(next) = delivery.cursor().filter(|_| epoch.is_some()) else { return false };
         self.queue.borrow_mut().retain(|it| {
             let is_paused = it.position.partition == partition && it.cursor().is_some();
@@ -179,6 +181,11 @@ impl Subscriber {
         self.watch_paused();
         catch_up::start(self);
         true
+    }
+
+    /// Whether a former rule has put the message into another topic than its own.
+    pub fn is_remapped(&self, delivery: &Delivery) -> bool {
+        self.live_position(&delivery.position.partition).is_some_and(|(topic, _)| topic != delivery.message.route)
     }
 
     fn has_paused(&self) -> bool {

@@ -2,7 +2,7 @@
 //! mostly need the same batches.
 
 use super::removed::RemovedOffsets;
-use super::requests::{await_end, read_up_to};
+use super::requests::{await_end, is_leaderless, read_up_to};
 use super::transactions::Transactions;
 use super::{Chunk, Position};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
@@ -11,6 +11,7 @@ use crate::usage::lock;
 use corelog_base::state_budget::Charge;
 use corelog_base::{Offset, TopicIdPartition};
 use corelog_ring::runtime;
+use futures_lite::future::or;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -33,7 +34,7 @@ type Chunks = VecDeque<(Arc<Chunk>, Charge)>;
 
 impl Cache {
     /// A chunk that covers `from`, and tries for `bytes` after it. It waits until this core can read that far. `None` if
-    /// the partition is deleted, or has lost its end.
+    /// the partition is deleted, or has lost its end. It fails once the partition has no leader.
     pub async fn read(
         self: &Arc<Self>,
         context: &Context,
@@ -56,7 +57,13 @@ impl Cache {
                 back_off().await;
             }
         };
-        within(OPERATION_TIMEOUT, Box::pin(attempts)).await?
+        let without_leader = async {
+            while !is_leaderless(context, &from.partition) {
+                context.node.image_changed().await;
+            }
+            Err(Unavailable)
+        };
+        within(OPERATION_TIMEOUT, Box::pin(or(attempts, without_leader))).await?
     }
 
     fn keep(self: &Arc<Self>, context: &Context, chunk: Arc<Chunk>) -> Arc<Chunk> {

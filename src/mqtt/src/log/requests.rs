@@ -29,6 +29,11 @@ pub(super) fn leader(context: &Context, id: &TopicIdPartition) -> Option<Leader>
     context.node.with_image(|image| Leader::of(image, id))
 }
 
+/// Whether the partition exists and has no leader.
+pub fn is_leaderless(context: &Context, id: &TopicIdPartition) -> bool {
+    context.node.with_image(|image| image.partition(id).is_some_and(|it| it.leader == BrokerId::NONE))
+}
+
 /// `None` if the partition has no leader.
 pub fn current_epoch(context: &Context, id: &TopicIdPartition) -> Option<LeaderEpoch> {
     context

@@ -43,6 +43,8 @@ use table::{ENTRY_BYTES, Entry, Table, Unsettled};
 
 /// How long a new holder waits for the last state of the previous one, whose broker may be dead and not fenced yet.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// A claim that takes longer gives way to those that were made meanwhile.
+const LATE_CLAIM: Duration = Duration::from_secs(1);
 /// While the memory is used up, a session stores so many messages in flight in each direction, and retained ones.
 pub const SAVED_MESSAGES_GUARANTEED: usize = 16;
 /// An offline session has mostly published its will, and must be able to return with an ordinary one.
@@ -234,8 +236,14 @@ impl Sessions {
 
     async fn take_over(&self, key: &Key, id: u64, clean_start: bool) -> Result<Option<State>, SessionError> {
         let holder = self.holder(id);
+        let (began, seen) = (clock::mono(), self.feed.position(&state_partition(&self.context, MQTT_SESSIONS_TOPIC)?));
         let claim = self.write(key, holder, Some(&self.value(id, Phase::Claimed, Content::default())));
         self.confirm(id, claim).await?;
+        // The client may have given this attempt up and gone on elsewhere. If it has not, it tries again.
+        let is_overtaken = self.table.borrow().earlier(key, holder).iter().any(|it| it.value.epoch >= seen);
+        if is_overtaken && clock::mono().since(began) > LATE_CLAIM {
+            return Err(SessionError::Unavailable);
+        }
         let is_busy = |entry: &Entry| entry.value.phase != Phase::Offline && self.is_alive(entry);
         // A holder that is fenced meanwhile gives up at once, since its successor waits for it.
         let has_no_earlier = |is_busy: &dyn Fn(&Entry) -> bool| {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// Precedes the fields that version 0 lacks, and that its readers ignore.
 const EXTENSION: u8 = 1;
-/// Precedes the leader epochs, which format version 4 ignores.
+/// Precedes the leader epochs and the fingerprints, which format version 4 ignores.
 const EPOCHS: u8 = 2;
 
 /// See the module.
@@ -77,6 +77,8 @@ pub struct SavedDelivery {
     pub subscription_ids: Vec<u32>,
     /// Of a retained message that waits for the backlog: where it joins that.
     pub follows: Option<Position>,
+    /// 0 if it is unknown.
+    pub fingerprint: u32,
 }
 
 /// How to find a QoS 2 message that was about to be appended.
@@ -227,9 +229,11 @@ impl State {
         out.push(EXTENSION);
         put_positions(&mut out, &self.inner_positions);
         out.put_u16(self.receive_maximum);
-        if !self.epochs.is_empty() {
+        let fingerprints = Vec::from_iter(self.outbound.iter().filter_map(|(_, it)| Some(it.as_ref()?.fingerprint)));
+        if !self.epochs.is_empty() || fingerprints.iter().any(|it| *it != 0) {
             out.push(EPOCHS);
             put_positions(&mut out, &self.epochs.iter().map(|(id, epoch)| (*id, Offset(epoch.0.into()))).collect());
+            put_list(&mut out, &fingerprints, |out, fingerprint| out.put_u32(*fingerprint));
         }
         out.into()
     }
@@ -290,7 +294,7 @@ impl State {
                     (read_position(reader)?, Qos::from_number(reader.u8()?)?, reader.u8()? != 0);
                 let subscription_ids = read_list(reader, Reader::u32)?;
                 let follows = (reader.u8()? != 0).then(|| read_position(reader)).transpose()?;
-                Ok(SavedDelivery { position, qos, retain, subscription_ids, follows })
+                Ok(SavedDelivery { position, qos, retain, subscription_ids, follows, fingerprint: 0 })
             })?,
             inbound: read_by_id(reader, |reader| {
                 let (from, producer) = (read_position(reader)?, ProducerId(read_i64(reader)?));
@@ -303,6 +307,9 @@ impl State {
         }
         if reader.u8() == Ok(EPOCHS) {
             state.epochs = read_positions(reader)?.into_iter().map(|(id, it)| (id, LeaderEpoch(it.0 as i32))).collect();
+            let fingerprints: Vec<u32> = read_list(reader, Reader::u32)?;
+            let deliveries = state.outbound.iter_mut().filter_map(|(_, it)| it.as_mut());
+            deliveries.zip(fingerprints).for_each(|(delivery, fingerprint)| delivery.fingerprint = fingerprint);
         }
         Ok(state)
     }

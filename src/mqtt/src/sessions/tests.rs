@@ -36,6 +36,7 @@ fn state() -> State {
             (
                 2,
                 Some(SavedDelivery {
+                    fingerprint: 11,
                     position,
                     qos: Qos::ExactlyOnce,
                     retain: true,
@@ -77,7 +78,9 @@ fn records_are_read_back_and_damaged_ones_cause_no_panic() {
 
 #[test]
 fn a_state_of_version_0_is_the_beginning_of_one_with_the_extension() {
-    let old = State { inner_positions: Default::default(), receive_maximum: 0, epochs: Default::default(), ..state() };
+    let mut old =
+        State { inner_positions: Default::default(), receive_maximum: 0, epochs: Default::default(), ..state() };
+    old.outbound.iter_mut().flat_map(|(_, it)| it).for_each(|it| it.fingerprint = 0);
     assert_eq!(State::decode(old.encode().strip_suffix(&[1, 0, 0, 0, 0, 0, 0]).unwrap()), Ok(old));
 }
 

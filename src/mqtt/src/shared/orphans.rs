@@ -72,12 +72,13 @@ pub(super) async fn load(
                 retain: false,
                 subscription_ids: Vec::new(),
                 follows: None,
+                fingerprint: 0,
             }),
         )
     };
     let filter = filter_of(text).unwrap_or_default();
     let loaded =
-        delivery::load(&groups.fanout, messages.iter().map(saved).collect(), |_, name| covers(filter, name)).await?;
+        delivery::load(&groups.fanout, messages.iter().map(saved).collect(), |name, _| covers(filter, name)).await?;
     let deliveries = messages.iter().zip(loaded).map(|(&(number, position), (_, loaded))| {
         let ticket = Ticket { number, ..ticket };
         let message = loaded.map_or_else(|| stand_in(&groups.context, text), |it| it.message);

@@ -2,20 +2,22 @@
 //!
 //! Before a member gets a message with QoS 2, the slice stores that it is assigned to that member's session.
 
-use super::{Group, Groups, Member, send};
+use super::{Group, Groups, Member, RETRY_INTERVAL, send};
 use crate::buffers::{Charge, GUARANTEED_BYTES};
 use crate::codec::Qos;
-use crate::context::{Context, until, within};
+use crate::context::{Context, Unavailable, until, within};
 use crate::delivery::{self, BROKER_OPTIONS, Delivery, Origin, Subscriber, Ticket};
-use crate::log::Cursors;
-use crate::sessions::{Assignment, Content, Deal, Holder, Key, Notice, OpenRequest, SessionError, Sessions, State};
+use crate::log::{self, Cursors};
+use crate::sessions::{
+    Assignment, Content, Deal, Holder, Key, Notice, OpenRequest, SavedDelivery, SessionError, Sessions, State,
+};
 use crate::stats::DropReason;
 use crate::topics::{covers, filter_of};
 use corelog_base::Instant;
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, Ref, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -73,6 +75,8 @@ pub(super) struct Slice {
     dealt: RefCell<BTreeMap<u64, Dealt>>,
     /// By the ids of their subscriptions.
     loads: RefCell<BTreeMap<u64, Load>>,
+    /// Messages that would have to be read from a partition without a leader.
+    withheld: RefCell<Vec<SavedDelivery>>,
     next_number: Cell<u64>,
     is_changed: Cell<bool>,
     is_fenced: Cell<bool>,
@@ -101,6 +105,7 @@ impl Slice {
             is_fenced,
             is_assigned: true.into(),
             departed: RefCell::default(),
+            withheld: RefCell::default(),
         });
         groups.slices.borrow_mut().insert(id, slice.clone());
         let (groups, this, text) = (groups.clone(), slice.clone(), text.clone());
@@ -214,7 +219,7 @@ impl Slice {
             return sessions.release(key, self.holder.id, None).await;
         }
         if self.save(groups).await.is_ok() {
-            or(self.keep_dealing(groups), self.keep_saving(groups)).await;
+            or(self.keep_dealing(groups), or(self.keep_saving(groups), self.keep_reloading(groups, filter))).await;
         }
         let _ = within(DRAIN_TIMEOUT, until(|| self.dealt.borrow().is_empty().then_some(()))).await;
         sessions.release(key, self.holder.id, Some(self.content())).await;
@@ -233,11 +238,30 @@ impl Slice {
         self.orphans.replace(orphans.collect());
         self.forget_taken(groups);
 
-        let outbound = std::mem::take(&mut state.outbound);
-        let unacknowledged = delivery::load(&groups.fanout, outbound, |_, name| covers(filter, name)).await?;
-        self.subscriber.insert_at(0, unacknowledged.into_iter().filter_map(|(_, delivery)| delivery).collect());
+        self.withheld.replace(state.outbound.drain(..).filter_map(|(_, saved)| saved).collect());
+        self.reload(groups, filter).await?;
         self.subscriber.resume(state, &interests, &unchecked);
         Ok(())
+    }
+
+    /// Queues the withheld messages that can be read now.
+    async fn reload(&self, groups: &Groups, filter: &str) -> Result<(), Unavailable> {
+        let has_leader = |it: &&SavedDelivery| !log::is_leaderless(&groups.context, &it.position.partition);
+        let readable = Vec::from_iter(self.withheld.borrow().iter().filter(has_leader).map(|it| (0, Some(it.clone()))));
+        let positions = BTreeSet::from_iter(readable.iter().filter_map(|(_, it)| Some(it.as_ref()?.position)));
+        let loaded = delivery::load(&groups.fanout, readable, |name, _| covers(filter, name)).await?;
+        self.withheld.borrow_mut().retain(|it| !positions.contains(&it.position));
+        self.subscriber.insert_at(0, loaded.into_iter().filter_map(|(_, delivery)| delivery).collect());
+        Ok(())
+    }
+
+    async fn keep_reloading(&self, groups: &Groups, filter: &str) {
+        loop {
+            until(|| (!self.withheld.borrow().is_empty()).then_some(())).await;
+            runtime::sleep(RETRY_INTERVAL).await;
+            // After a failure they stay for the next round.
+            let _ = self.reload(groups, filter).await;
+        }
     }
 
     /// The next holder would deal the unacknowledged messages again, so a slice moves only while it has none.
@@ -294,6 +318,7 @@ impl Slice {
             dealt.add_to(&mut assignments, *number, false);
             state.outbound.extend((!dealt.is_exactly_once).then(|| (0, Some(dealt.delivery.saved()))));
         }
+        state.outbound.extend(self.withheld.borrow().iter().map(|it| (0, Some(it.clone()))));
         (state.assignments, state.next_number) = (assignments.into_values().collect(), self.next_number.get());
         self.subscriber.save(&mut state);
         Content { expiry_seconds: u32::MAX, state: state.encode(), ..Content::default() }
@@ -309,6 +334,12 @@ impl Slice {
                 self.subscriber.ask_for_more();
                 break;
             };
+            // Another broker reads the message from the log.
+            if member.holder.process != self.holder.process && log::is_leaderless(context, &delivery.position.partition)
+            {
+                self.withheld.borrow_mut().push(delivery.saved());
+                continue;
+            }
             self.group.next[side].set(index + 1);
             let (number, Member { holder, share_id, options, .. }) =
                 (self.next_number.replace(self.next_number.get() + 1), &*member);

@@ -11,7 +11,7 @@ use crate::image::{Image, VersionNumber};
 use crate::records::Record;
 use crate::request::SchemaRequest;
 use crate::settings::{Config, Mode};
-use corelog_base::LeaderEpoch;
+use corelog_base::{LeaderEpoch, TimestampMs};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -114,6 +114,7 @@ pub(crate) struct Decider<'a> {
     pub bytes_max: usize,
     /// In which the leader of `_schemas` decides.
     pub epoch: LeaderEpoch,
+    pub now: TimestampMs,
 }
 
 impl Decider<'_> {

@@ -160,7 +160,7 @@ impl<'a> Decider<'a> {
             .context(self.context())
             .map(|context| context.to_owned())
             .unwrap_or_default()
-            .next_id(self.epoch);
+            .next_id(self.epoch, self.now);
         let id = id.ok_or_else(|| not_permitted(format!("The context '{}' has no ids left.", self.context())))?;
         Ok((number, new_schema(id, candidate, candidate.text(), extras, None)))
     }

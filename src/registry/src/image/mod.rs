@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::names::{self, DEFAULT_CONTEXT, GLOBAL};
 use crate::settings::{ALIAS, Config, LEVEL, Mode};
 use crate::stored::{Guid, SchemaKey, StoredSchema};
-use corelog_base::{LeaderEpoch, Offset, Uuid};
+use corelog_base::{LeaderEpoch, Offset, TimestampMs, Uuid};
 use corelog_metadata::image::sorted_map::SortedMap;
 use corelog_metadata::recovery::is_inherited;
 use serde::{Deserialize, Serialize};
@@ -89,12 +89,15 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// The id of a new schema in leader epoch `current`. The history that a recovery has lost may have given the next ids, so
-    /// they jump as far as the leader epoch has.
-    pub fn next_id(&self, current: LeaderEpoch) -> Option<i32> {
-        let step = if is_inherited(self.id_epoch, current) { current.0.saturating_sub(self.id_epoch.0) } else { 1 };
-        self.highest_id.checked_add(step)
+    /// The id of a new schema in leader epoch `current`, which shows whether a recovery has come in between.
+    pub fn next_id(&self, current: LeaderEpoch, now: TimestampMs) -> Option<i32> {
+        self.highest_id.checked_add(if is_inherited(self.id_epoch, current) { skipped_ids(now) } else { 1 })
     }
+}
+
+/// The history that a recovery has lost may have given the next ids, and so may another recovery from the same state.
+fn skipped_ids(now: TimestampMs) -> i32 {
+    100_000 + now.0.rem_euclid(1_000_000) as i32
 }
 
 /// Sizes, for metrics and limits.

@@ -42,6 +42,13 @@ impl Image {
         })
     }
 
+    /// The record that skips ids in all contexts, after an older copy of the topic was loaded.
+    pub(crate) fn skip_ids_record(&self, now: corelog_base::TimestampMs) -> Record {
+        let skipped =
+            self.contexts().map(|(name, it)| (name.to_owned(), it.highest_id.saturating_add(super::skipped_ids(now))));
+        Key::Noop.with(&HighestIds { version: 1, highest_ids: skipped.collect(), forgotten_context: None })
+    }
+
     fn highest_ids_without(&self, forgotten: Option<&str>) -> Record {
         let kept = self.contexts().filter(|(name, _)| Some(*name) != forgotten);
         let highest_ids = kept.map(|(name, context)| (name.to_owned(), context.highest_id)).collect();

@@ -6,9 +6,10 @@ use super::writer::batches;
 use super::{Registry, after};
 use crate::TOPIC;
 use crate::error::{Error, Result, code};
+use crate::image::Image;
 use crate::records::Record;
 use bytes::Bytes;
-use corelog_base::{Instant, Offset};
+use corelog_base::{Instant, Offset, TimestampMs};
 use corelog_cluster::peer::before;
 use corelog_cluster::peer::leader::Leader;
 use corelog_record::FetchedBatches;
@@ -61,7 +62,9 @@ impl Registry {
         };
         let bytes_max = usize::try_from(self.client.topic_config(TOPIC).max_message_bytes).unwrap_or(0);
         let now = self.node.now().wall;
-        let batches = runtime::blocking_for_requests(move || batches(&records_of(copy)?, bytes_max, now)).await?;
+        let batches =
+            runtime::blocking_for_requests(move || batches(&with_skipped_ids(records_of(copy)?, now), bytes_max, now))
+                .await?;
         if batches.is_empty() {
             return Ok(false);
         }
@@ -77,6 +80,16 @@ fn failed(cause: impl std::fmt::Display) -> Error {
         code::STORE_FAILED,
         format!("{TOPIC} is empty, and its copy in the object store cannot be loaded: {cause}."),
     )
+}
+
+/// Records may name schemas that are newer than the copy.
+fn with_skipped_ids(mut records: Vec<Record>, now: TimestampMs) -> Vec<Record> {
+    let mut image = Image::default();
+    for (offset, record) in (0..).zip(&records) {
+        image.apply(Offset(offset), Some(record.key.as_ref()), record.value.as_deref());
+    }
+    records.extend((!records.is_empty()).then(|| image.skip_ids_record(now)));
+    records
 }
 
 fn records_of(copy: Bytes) -> Result<Vec<Record>> {

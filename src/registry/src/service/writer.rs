@@ -92,8 +92,16 @@ impl Registry {
         let search = move || {
             let Change::Register { request, normalize, .. } = &*change else { return Ok(None) };
             caller.timed(|budget| {
-                Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max: 0, epoch: LeaderEpoch(0) }
-                    .registered(request, *normalize)
+                Decider {
+                    image: &image,
+                    rights: &caller,
+                    budget,
+                    scope: &scope,
+                    bytes_max: 0,
+                    epoch: LeaderEpoch(0),
+                    now: TimestampMs(0),
+                }
+                .registered(request, *normalize)
             })
         };
         self.compute(&self.reading, search).await?
@@ -200,7 +208,7 @@ impl Registry {
         );
         let decide = move || {
             let mut decision = caller.timed(|budget| {
-                Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max, epoch }.decide(&change)
+                Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max, epoch, now }.decide(&change)
             })?;
             let batches = batches(&std::mem::take(&mut decision.records), batch_bytes_max, now)?;
             Ok((decision, batches))

@@ -46,6 +46,8 @@ pub struct State<A = Acks> {
     pub is_restored: bool,
     /// This replica has not led since it was opened, so its disk may be a snapshot.
     pub is_unchecked: bool,
+    /// It leads although the store did not answer at its start. Remote retention waits for the comparison.
+    pub is_uncompared: bool,
     /// This process has served DeleteRecords up to here.
     pub ordered_start: Offset,
     /// As the registration says.
@@ -75,6 +77,7 @@ impl<A> State<A> {
             awaits_remote_tier: self.awaits_remote_tier,
             is_restored: self.is_restored,
             is_unchecked: self.is_unchecked,
+            is_uncompared: self.is_uncompared,
             ordered_start: self.ordered_start,
             is_in_isr: self.is_in_isr,
             new_replica: self.new_replica,
@@ -104,6 +107,7 @@ impl State {
             awaits_remote_tier: false,
             is_restored: false,
             is_unchecked: true,
+            is_uncompared: false,
             ordered_start: Offset::ZERO,
             is_in_isr: false,
             new_replica: None,
@@ -157,18 +161,25 @@ impl State {
             if [BrokerId::NONE, node].contains(&registration.leader) { Role::None } else { Role::Follower(None) };
     }
 
-    /// A replica from the ISR has all that was uploaded, unless its disk was replaced or restored.
+    /// A replica from the ISR has all that was uploaded, unless its disk was replaced or restored. A log that another
+    /// recovery has written waits too, for its leader epoch.
     fn may_be_behind_remote_tier(&self, registration: &PartitionRegistration) -> bool {
         let is_new = registration.leader_epoch.0 == 0 && self.log.end_offset() == Offset::ZERO;
         let may_be_snapshot = self.is_unchecked && registration.replicas.len() == 1 && !is_new;
-        self.log.config().tiered.is_some()
-            && self.isr().is_none()
-            && (self.awaits_remote_tier || may_be_snapshot || self.has_sign_of_loss(registration))
+        let may_be_behind = self.log.config().tiered.is_some()
+            && (self.awaits_remote_tier || may_be_snapshot || self.has_sign_of_loss(registration));
+        self.isr().is_none() && (may_be_behind || self.is_unchecked && self.is_of_other_recovery(registration))
+    }
+
+    fn is_of_other_recovery(&self, registration: &PartitionRegistration) -> bool {
+        let last = self.log.epoch_at(self.log.end_offset().plus(-1));
+        last.is_some_and(|epoch| corelog_metadata::recovery::is_of_other_recovery(epoch, registration.leader_epoch))
     }
 
     pub fn has_sign_of_loss(&self, registration: &PartitionRegistration) -> bool {
         let may_be_emptied = self.log.end_offset() == self.log.start_offset() && registration.leader_epoch.0 > 0;
-        self.is_restored || may_be_emptied || registration.recovery == LeaderRecoveryState::Recovering
+        let is_unclean = registration.recovery == LeaderRecoveryState::Recovering;
+        self.is_restored || may_be_emptied || is_unclean || self.is_unchecked && self.is_of_other_recovery(registration)
     }
 
     /// The log has been compared with the remote tier.

@@ -31,14 +31,25 @@ impl Partition {
     /// True for an only replica that waits after it was opened. No peer can tell whether its disk is a snapshot.
     pub fn is_snapshot_check_due(&self) -> bool {
         let state = self.state.borrow();
-        state.is_unchecked && !state.is_restored && state.registration().is_some_and(|it| it.replicas.len() == 1)
+        state.is_unchecked
+            && !state.is_restored
+            && self.is_tiered()
+            && state.registration().is_some_and(|it| it.replicas.len() == 1)
     }
 
     pub fn end_snapshot_check(&self) {
         self.state.borrow_mut().is_unchecked = false;
     }
 
-    /// Whether the log is restored, empty, or was elected uncleanly.
+    pub fn is_uncompared(&self) -> bool {
+        self.state.borrow().is_uncompared
+    }
+
+    pub fn set_uncompared(&self, is_uncompared: bool) {
+        self.state.borrow_mut().is_uncompared = is_uncompared;
+    }
+
+    /// Whether the log is restored, empty, from another recovery, or was elected uncleanly.
     pub fn has_sign_of_loss(&self) -> bool {
         let state = self.state.borrow();
         state.registration().is_some_and(|registration| state.has_sign_of_loss(registration))
@@ -61,7 +72,7 @@ impl Partition {
     pub fn abort_transactions_without_marker(&self, now: Now) -> usize {
         let mut state = self.state.borrow_mut();
         let (epoch, is_leader, log) = (state.leader_epoch(), state.isr().is_some(), &mut state.log);
-        if !is_leader || log.local_start_offset() < log.end_offset() {
+        if !is_leader || log.config().tiered.is_none() || log.local_start_offset() < log.end_offset() {
             return 0;
         }
         let open = log.producers().iter().filter(|(_, entry)| entry.txn_first_offset.is_some());

@@ -56,7 +56,10 @@ fn accept(session: &mut Session<'_, '_>, execute: bool, ignore_unknown: bool) ->
         (&first.topic, first.partition, a).cmp(&(&second.topic, second.partition, b))
     });
     let incomplete = logs.iter().filter(|(_, log)| log.is_incomplete);
-    unknown.extend(incomplete.map(|(id, log)| format!("broker {id} cannot read {}-{}", log.topic, log.partition)));
+    unknown.extend(
+        incomplete
+            .map(|(id, log)| format!("broker {id} does not know all segments of {}-{} yet", log.topic, log.partition)),
+    );
     report(session, &logs)?;
     unknown.iter().try_for_each(|cause| session.say(format!("More may be deleted: {cause}.")))?;
     if !execute {

@@ -3,9 +3,11 @@
 
 use crate::partition::Partition;
 use crate::shard::Shard;
+use crate::shard::hung_disks::unless_hung;
 use corelog_base::Offset;
 use corelog_metadata::recovery::is_held;
 use corelog_ring::fs;
+use corelog_ring::runtime::{self, Disk};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,6 +16,7 @@ use std::time::Duration;
 const FREE_PART_MIN: u64 = 50;
 /// The rate at which it fills counts only with less than this part free, since a short burst gives a high rate too.
 const FORECAST_BELOW_PART: u64 = 5;
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The end of the partition's held records. Retention deletes from the start of a log, so it spares the later ones too.
 pub(in crate::shard) fn held_end(shard: &Shard, partition: &Partition) -> Option<Offset> {
@@ -40,6 +43,25 @@ pub(super) async fn spares(shard: &Shard, partition: &Partition) -> bool {
         "the disk is about to fill, so retention deletes recovered records although the recovery is not accepted"
     );
     false
+}
+
+/// Waits until a recovery is held while a disk has so little room that the next check of retention may come too late.
+pub(super) async fn until_short_of_room(shard: &Shard) {
+    loop {
+        while !shard.with_image(is_held) {
+            shard.image_taken.listen().await;
+        }
+        runtime::sleep(ROOM_CHECK_INTERVAL).await;
+        for dir in shard.shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed()) {
+            let path = dir.path().to_owned();
+            let space = Disk::of(&path).run(move || fs::free_and_total_bytes(&path));
+            if let Some(Ok((free, total))) = unless_hung(dir.health(), space).await
+                && free < total / FORECAST_BELOW_PART
+            {
+                return;
+            }
+        }
+    }
 }
 
 async fn is_about_to_fill(shard: &Shard, partition: &Partition, dir: &Path) -> bool {

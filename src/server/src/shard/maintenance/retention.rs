@@ -86,10 +86,19 @@ pub async fn enforce_retention(shard: Rc<Shard>) {
         let core = shard.clone();
         shortening = running.or_else(|| Some(runtime::spawn(async move { shorten_metadata_log(&core).await })));
         let next = shard.now().mono.plus_ms(config.retention_check_interval_ms);
-        shorten_compacted_until(&shard, &passes, next).await;
+        or(shorten_compacted_until(&shard, &passes, next), check_held_logs(&shard, &passes)).await;
     }
     if let Some(task) = shortening {
         task.await;
+    }
+}
+
+/// Between two checks of all logs, until it is dropped.
+async fn check_held_logs(shard: &Rc<Shard>, passes: &Passes) {
+    loop {
+        recovery_hold::until_short_of_room(shard).await;
+        let held = shard.open_partitions().into_iter().filter(|it| recovery_hold::holds_local_segments(shard, it));
+        passes.start(shard, held.map(|it| it.id).collect()).await;
     }
 }
 

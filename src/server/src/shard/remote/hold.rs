@@ -22,7 +22,7 @@ pub struct HeldLog {
     pub expired_bytes: u64,
     /// The log start offset after that.
     pub next_start: Offset,
-    /// `__remote_log_metadata` or a segment's age could not be read, so more may be held and expired.
+    /// The remote segments are not all known, or a segment's age could not be read, so more may be held and expired.
     pub is_incomplete: bool,
 }
 
@@ -73,9 +73,11 @@ async fn held_log(shard: &Rc<Shard>, partition: &Rc<Partition>, with_ages: bool)
         held.is_incomplete = with_ages && (is_hung || look_at_ages(shard, partition).await.is_err());
         add_local_segments(&mut held, shard, partition);
     }
-    if partition.is_tiered() && partition.is_inherited(Default::default()) && partition.follows().is_none() {
+    if partition.is_tiered() && partition.follows().is_none() {
         let index = shard.shared.remote_logs.get()?.index();
-        match index.segments(partition.id) {
+        // The store may have further segments until a leader has been compared with it.
+        match index.segments(partition.id).filter(|_| partition.leads().is_some() && !partition.is_uncompared()) {
+            Some(_) if !partition.is_inherited(Default::default()) => {}
             Some(segments) => add_remote_segments(&mut held, shard, partition, segments),
             None => held.is_incomplete = true,
         }

@@ -44,6 +44,7 @@ enum Work {
     Verify,
     /// Looks in the store for records that no known segment has.
     FillGap,
+    Compare,
 }
 
 type Job = (TopicIdPartition, Work);
@@ -148,6 +149,7 @@ impl Manager {
         let purges = self.purges.due(&self.metadata, is_caught_up).await.into_iter();
         due.extend(purges.filter(|id| !self.active.borrow().contains(&(*id, Work::Copy))).map(|id| (id, Work::Purge)));
         due.extend(scanned.with_unverified.iter().map(|id| (*id, Work::Verify)));
+        due.extend(scanned.uncompared.iter().map(|id| (*id, Work::Compare)));
         if self.metadata.logs.ownership.is_read_only() {
             due.clear();
         }
@@ -230,7 +232,7 @@ impl Manager {
         match work {
             Work::Copy => (&self.copies, limits.copies_max),
             Work::Expire | Work::Purge => (&self.deletions, limits.deletions_max),
-            Work::Verify | Work::FillGap => (&self.reads, READS_MAX),
+            Work::Verify | Work::FillGap | Work::Compare => (&self.reads, READS_MAX),
         }
     }
 
@@ -256,6 +258,7 @@ impl Manager {
                 Work::Expire => self.expire(id).await,
                 Work::Purge => self.purge(id).await,
                 Work::Verify => self.metadata.verify(id, None).await,
+                Work::Compare => self.metadata.compare_late(id).await.map(|()| false),
                 Work::FillGap => self.fill_gap(id).await.map(|()| false),
             };
             // A partition with more to do queues behind the others.
@@ -301,6 +304,7 @@ impl Manager {
             Work::Copy => "upload a segment",
             Work::Expire | Work::Purge => "delete remote segments",
             Work::Verify => "read back, and so not delete, the uploaded segments",
+            Work::Compare => "expire remote segments",
             Work::FillGap => "look in the store for the missing segments",
         };
         let message = format!("cannot {action} of {name}: {error}");

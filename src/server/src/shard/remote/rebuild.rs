@@ -96,6 +96,17 @@ impl Metadata {
         Ok(listed)
     }
 
+    /// For a partition that could not be compared with the store at its start.
+    pub(super) async fn compare_late(&self, id: TopicIdPartition) -> Result<(), String> {
+        let Some(topic) = self.shard.with_image(|image| Some(image.topic_by_id(&id.topic_id)?.name.clone())) else {
+            return Ok(());
+        };
+        self.catch_up(id).await?;
+        self.check_history(id, &topic).await?;
+        on_owner(&self.shard, id, |_, partition| async move { partition.set_uncompared(false) }).await;
+        Ok(())
+    }
+
     /// Fails if the store has unknown segments that are not of this log, as after a start from a snapshot of the disk.
     pub(super) async fn check_history(&self, id: TopicIdPartition, topic: &str) -> Result<(), String> {
         let stored = match self.logs.storage.list_segments(topic, id).await {

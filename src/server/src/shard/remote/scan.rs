@@ -31,6 +31,7 @@ pub(super) struct Scanned {
     pub with_uploads: Vec<TopicIdPartition>,
     pub with_deletions: Vec<TopicIdPartition>,
     pub with_unverified: Vec<TopicIdPartition>,
+    pub uncompared: Vec<TopicIdPartition>,
     /// Each with its first offsets that neither tier is known to have.
     pub gaps: Vec<(TopicIdPartition, Range<Offset>)>,
     /// The tiered replicas that lead, or have matched a leader's log.
@@ -45,6 +46,7 @@ impl Scanned {
         self.with_uploads.extend(other.with_uploads);
         self.with_deletions.extend(other.with_deletions);
         self.with_unverified.extend(other.with_unverified);
+        self.uncompared.extend(other.uncompared);
         self.gaps.extend(other.gaps);
         self.settled += other.settled;
         self.gap = self.gap.take().or(other.gap);
@@ -131,6 +133,7 @@ impl Scan {
             self.shard.maintenance.flusher.mark_dirty(partition);
         }
         self.found.with_uploads.extend((has_upload && !is_delayed).then_some(partition.id));
+        self.found.uncompared.extend(partition.is_uncompared().then_some(partition.id));
         self.found.with_deletions.extend((sizes.delete_lag_segments > 0).then_some(partition.id));
         sizes
     }
@@ -201,7 +204,7 @@ fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &Part
     let Some((existing, retained)) = partition.with_log(|log| wanted_starts(log, segments, remote_bytes, now)) else {
         return;
     };
-    let retained = if held_end(shard, partition).is_some() { existing } else { retained };
+    let retained = if held_end(shard, partition).is_some() || partition.is_uncompared() { existing } else { retained };
     if (existing > start && may_lack_records(shard, partition.id)) || !partition.raise_start_offset(retained) {
         return;
     }

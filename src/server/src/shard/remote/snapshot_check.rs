@@ -28,8 +28,12 @@ enum Finding {
 pub(super) struct RecordedFinding(AtomicU8);
 
 /// Whether the log ends before the store's segments. As in Kafka, a store that is down keeps no partition from its leader, so the
-/// answer is no at `deadline`.
-pub(in crate::shard) async fn is_snapshot(shard: &Rc<Shard>, request: ResumeRequest, deadline: Instant) -> bool {
+/// answer is `None` at `deadline`.
+pub(in crate::shard) async fn is_snapshot(
+    shard: &Rc<Shard>,
+    request: ResumeRequest,
+    deadline: Instant,
+) -> Option<bool> {
     let is_behind = match shard.now().mono < deadline {
         true => before(deadline, is_behind_store(shard, request)).await.and_then(Result::ok),
         false => None,
@@ -37,7 +41,7 @@ pub(in crate::shard) async fn is_snapshot(shard: &Rc<Shard>, request: ResumeRequ
     if !shard.is_member() && is_behind != Some(false) {
         record(shard, if is_behind.is_some() { Finding::Snapshot } else { Finding::Unknown }).await;
     }
-    is_behind == Some(true)
+    is_behind
 }
 
 async fn record(shard: &Rc<Shard>, finding: Finding) {

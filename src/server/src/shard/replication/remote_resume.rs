@@ -10,7 +10,7 @@ use corelog_base::{ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use corelog_cluster::controller::{Decision, RAISE_LEADER_EPOCH, raise_leader_epoch};
 use corelog_log::Truncation;
 use corelog_log::removal::{Cause, Disposal};
-use corelog_metadata::recovery::EPOCH_STEP;
+use corelog_metadata::recovery::{EPOCH_STEP, is_held, is_of_other_recovery};
 use corelog_metadata::{LeaderRecoveryState, MetadataImage};
 use corelog_protocol::messages::alter_partition_request::{AlterPartitionRequest, PartitionData, TopicData};
 use corelog_ring::{process, runtime};
@@ -103,10 +103,12 @@ async fn check_for_snapshot(shard: &Rc<Shard>, id: TopicIdPartition, deadline: I
     let Some(request) = due.map(|(partition, _)| ResumeRequest::of(&partition, true, false)) else { return };
     let is_behind = is_snapshot(shard, request, deadline).await;
     let Some((partition, _)) = waiting(shard, id) else { return };
+    let has_sign_of_loss = partition.has_sign_of_loss();
     partition.end_snapshot_check();
-    if is_behind {
+    partition.set_uncompared(is_behind.is_none());
+    if is_behind == Some(true) {
         partition.set_restored();
-    } else if !partition.has_sign_of_loss() {
+    } else if !has_sign_of_loss {
         partition.resume(shard.now().mono);
         shard.replication.note_elected(shard, &partition, false);
     }
@@ -170,7 +172,8 @@ async fn choose_epoch(
 ) -> Result<LeaderEpoch, String> {
     let Some(used) = point.uploaded_epoch.max(request.end.epoch) else { return Ok(elected_in) };
     let (is_required, far) = (point.truncation.is_some() && used >= elected_in, used.0.saturating_add(EPOCH_STEP));
-    if !(is_required || (request.is_restored && elected_in.0 < far)) {
+    let is_recovered = request.is_restored || shard.with_image(is_held) && is_of_other_recovery(used, elected_in);
+    if !(is_required || (is_recovered && elected_in.0 < far)) {
         return Ok(elected_in);
     }
     // Two restores of one backup should differ too.
