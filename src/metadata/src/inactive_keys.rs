@@ -1,14 +1,14 @@
 //! Configuration keys that are accepted, and act only from some level of a feature on. Pure.
 
 use crate::features::{
-    GROUP_VERSION, GROUP_VERSION_CONSUMER, METADATA_VERSION_CORDONING, SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS,
-    SHARE_VERSION_GROUPS, STREAMS_VERSION, STREAMS_VERSION_GROUPS,
+    GROUP_VERSION, GROUP_VERSION_CONSUMER, KRAFT_VERSION, METADATA_VERSION_CORDONING, SHARE_VERSION,
+    SHARE_VERSION_DEAD_LETTERS, SHARE_VERSION_GROUPS, STREAMS_VERSION, STREAMS_VERSION_GROUPS,
 };
 use crate::{MetadataImage, ResourceType};
 use std::fmt;
 
 /// The beginnings of the keys of brokers, topics and groups, each with the feature and the level that it needs.
-const NEEDS: [(&str, &str, i16); 8] = [
+const NEEDS: [(&str, &str, i16); 9] = [
     ("errors.deadletterqueue.", SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS),
     ("share.", SHARE_VERSION, SHARE_VERSION_GROUPS),
     ("group.share.", SHARE_VERSION, SHARE_VERSION_GROUPS),
@@ -17,6 +17,7 @@ const NEEDS: [(&str, &str, i16); 8] = [
     ("streams.", STREAMS_VERSION, STREAMS_VERSION_GROUPS),
     ("group.streams.", STREAMS_VERSION, STREAMS_VERSION_GROUPS),
     ("cordoned.log.dirs", "metadata.version", METADATA_VERSION_CORDONING),
+    ("controller.quorum.auto.join.enable", KRAFT_VERSION, 1),
 ];
 
 /// A key that is set and has no effect.

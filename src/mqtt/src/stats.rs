@@ -21,11 +21,13 @@ pub enum DropReason {
     Truncated,
     /// It has QoS 2, and the member of a shared subscription that may have got it has ended without acknowledging it.
     SessionEnded,
+    /// It is a will that had to wait for a leader, and its client has connected again.
+    WillObsolete,
 }
 
 impl DropReason {
     /// All reasons, with their labels in metrics, in the order of their discriminants.
-    pub const ALL: [(Self, &str); 9] = [
+    pub const ALL: [(Self, &str); 10] = [
         (Self::PublishDenied, "publish_denied"),
         (Self::PublishRefused, "publish_refused"),
         (Self::ReadDenied, "read_denied"),
@@ -35,6 +37,7 @@ impl DropReason {
         (Self::Retention, "retention"),
         (Self::Truncated, "truncated"),
         (Self::SessionEnded, "session_ended"),
+        (Self::WillObsolete, "will_obsolete"),
     ];
 }
 

@@ -178,5 +178,12 @@ def test_the_command_the_log_and_doctor_name_the_feature_that_a_key_waits_for(ma
     assert answer.code == 0 and remedy in answer.err
     wait_for(lambda: all(f"{it} has no effect" in node.log.read_text() for it in (key, f"{key}.prefix")), "the warnings")
     assert doctor().count(remedy) == 2
+    assert remedy in ours("configs", "--bootstrap-server", node.address, "--describe", "--group", "g").err
     assert ours(*remedy.replace("HOST:PORT", node.address).split()[1:]).code == 0
     wait_for(lambda: remedy not in doctor() + configure().err, "the keys act")
+
+
+@pytest.mark.corelog
+def test_the_log_names_the_feature_that_auto_join_waits_for(make_cluster):
+    cluster = make_cluster(CORELOG, controllers=[CORELOG], controller_quorum_auto_join_enable="true").start()
+    wait_for(lambda: "--feature kraft.version=1" in cluster.controllers[0].log.read_text(), "the warning")

@@ -64,7 +64,7 @@ def node(make_broker):
 @pytest.fixture(scope="module")
 def cluster(module_clusters):
     cluster = module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], min_insync_replicas=1, corelog_shards=2,
-                              corelog_mqtt_topic_rules="cut/# -> cut, half/# -> half, flight1/# -> flight1, flight2/# -> flight2")
+                              corelog_mqtt_topic_rules="cut/# -> cut, half/# -> half, flight1/# -> flight1, flight2/# -> flight2, wills/# -> wills", **ADMIN)
     for broker in cluster.brokers:
         mqtt.listen(broker)
     cluster.start()
@@ -322,3 +322,42 @@ def test_a_key_closes_the_connection_of_a_refused_message(make_broker):
     node = mqtt.listen(make_broker(corelog_mqtt_v3_close_on_refusal="true")).start()
     with Client(node, version=4) as client, pytest.raises(mqtt.Closed):
         client.publish("$SYS/a")
+
+
+def test_a_will_without_a_leader_waits_and_holds_up_no_client_or_other_will(cluster):
+    cluster.create_topic("wills", [[3]])
+    with Client(cluster[1]) as watcher:
+        watcher.subscribe("wills/#"), watcher.subscribe("healthy")
+        devices = [Client(cluster[1], name, will=(f"wills/{name}", name.encode(), 0)) for name in ("back", "gone")]
+        cluster[3].stop()
+        cluster.wait_for_state("wills", lambda state: state.leader == -1, "no leader")
+        [device.close() for device in devices]
+        with Client(cluster[2], "back", timeout=20):
+            assert dropped(cluster[2], "will_obsolete") == 1
+        Client(cluster[1], "other", expiry=600, will=("healthy", b"other", 1)).close()
+        assert watcher.payloads(1) == [b"other"]
+        cluster[3].start()
+        assert watcher.payloads(1) == [b"gone"]
+
+
+def test_a_worker_without_a_session_keeps_its_backlog_and_a_denied_will_is_counted(make_broker):
+    node = make_broker(super_users="User:ANONYMOUS", **AUTHORIZER, **ADMIN)
+    add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS})
+    mqtt.listen(node).start()
+    for user, operation, kind, name in [("alice", READ, TOPIC, "mqtt"), ("alice", READ, GROUP, "g"), ("bob", WRITE, TOPIC, "mqtt")]:
+        allow(node, user, operation, kind, name)
+    jobs = [b"%d" % n for n in range(200)]
+    with Client(node, user="alice") as worker:
+        source = Client(node, user="bob", will=("state", b"gone", 0))
+        worker.subscribe("$share/g/jobs")
+        source.publish_all([("jobs", it) for it in jobs])
+        first = [worker.receive(ack=False) for _ in range(32)]
+        ask(node, 31, 2, Filters=[{"ResourceTypeFilter": TOPIC, "PatternTypeFilter": 1, "PrincipalFilter": None, "ResourceNameFilter": None,
+                                   "HostFilter": None, "Operation": 1, "PermissionType": 3}])
+        [worker.ack(PUBACK, it.id) for it in first]
+        source.close()
+        eventually(lambda: dropped(node, "publish_denied") == 1, "the will is counted")
+        worker.ping()
+        assert not worker.messages
+        allow(node, "alice", READ, TOPIC, "mqtt")
+        assert [it.payload for it in first] + worker.payloads(168) == jobs

@@ -198,6 +198,7 @@ impl Connection {
             inbound: RefCell::new(Inbound::new(&context.inbound)),
             outbound: RefCell::new(Outbound::new(context)),
             withheld: RefCell::default(),
+            acl_wait: Default::default(),
             silent_since: None.into(),
             deadline: None.into(),
             is_waiting: false.into(),

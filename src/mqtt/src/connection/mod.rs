@@ -73,6 +73,7 @@ struct Connection {
     inbound: RefCell<Inbound>,
     outbound: RefCell<Outbound>,
     withheld: RefCell<Vec<withheld::Withheld>>,
+    acl_wait: Cell<withheld::AclWait>,
     /// When the reader began to wait for the next bytes; `None` while it is busy.
     silent_since: Cell<Option<Instant>>,
     /// Its entry among the deadlines of `clients`.

@@ -238,7 +238,8 @@ impl Connection {
                         || self.subscriber.may_save_more())
             };
             // QoS 0 cannot wait among the messages in flight, and must not overtake them.
-            let is_ready = |it: &Delivery| if it.qos == Qos::AtMostOnce { outbound.unsent == 0 } else { has_room() };
+            let fits = |it: &Delivery| if it.qos == Qos::AtMostOnce { outbound.unsent == 0 } else { has_room() };
+            let is_ready = |it: &Delivery| fits(it) && !self.awaits_acl(it);
             let Some(delivery) = self.subscriber.pop_if(is_ready) else {
                 if has_room() {
                     self.subscriber.ask_for_more();

@@ -10,6 +10,7 @@ use crate::context::{Unavailable, until};
 use crate::delivery::{self, Delivery};
 use crate::log::{self, Position};
 use crate::sessions::{Content, OpenRequest, SavedDelivery, Sessions, State, Will};
+use crate::stats::DropReason;
 use crate::topics::{Trie, filter_of, share_name};
 use crate::usage::subscription_bytes;
 use corelog_base::Instant;
@@ -251,10 +252,11 @@ impl Connection {
         let (context, key, id, hold) =
             (self.context(), self.subscriber.key.clone(), self.id, self.session.hold.replace(Hold::None));
         // An ACL may have been removed since CONNECT.
-        self.session.will.borrow_mut().take_if(|will| {
+        let denied = self.session.will.borrow_mut().take_if(|will| {
             let route = context.shared.routing.route(&will.message.topic);
             !route.is_some_and(|route| self.clients.access.may_publish(&self.user, &will.message.topic, route))
         });
+        context.count_dropped(DropReason::PublishDenied, denied.is_some().into());
         let content = (hold == Hold::Held).then(|| self.content());
         context.counts().subscriptions -= self.subscription_count() as u64;
         self.subscriber.close();

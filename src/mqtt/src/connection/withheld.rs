@@ -3,6 +3,7 @@
 
 use super::{Connection, End};
 use crate::codec::{Qos, Reason};
+use crate::context::within;
 use crate::delivery::{Delivery, Origin, WATCH_INTERVAL};
 use crate::log;
 use crate::sessions::SavedDelivery;
@@ -10,9 +11,22 @@ use crate::topics::TopicIndex;
 use corelog_ring::runtime;
 use futures_lite::future::or;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// Beyond so many, denied messages from a former topic pause their partition.
 const REMAPPED_MAX: usize = 1000;
+
+/// How long a worker without a persistent session waits for an ACL. Its end may be that of its group's backlog.
+const ACL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Whether a connection's queue waits for an ACL.
+#[derive(Clone, Copy, Default)]
+pub(super) enum AclWait {
+    #[default]
+    None,
+    Waiting,
+    TimedOut,
+}
 
 pub(super) struct Withheld {
     /// 0 if it has none yet.
@@ -45,6 +59,37 @@ impl Connection {
             self.close(End::ByServer(Reason::ServerUnavailable));
         }
         can_send
+    }
+
+    /// Whether the next message has to stay in the queue, because an ACL of its shared subscription may come back.
+    pub(super) fn awaits_acl(self: &Rc<Self>, delivery: &Delivery) -> bool {
+        let topic = delivery.message.route;
+        if !matches!(delivery.origin, Origin::Shared(_))
+            || self.session.is_persistent()
+            || self.clients.access.may_read(&self.user, topic)
+        {
+            return false;
+        }
+        match self.acl_wait.get() {
+            AclWait::TimedOut => return false,
+            AclWait::Waiting => return true,
+            AclWait::None => self.acl_wait.set(AclWait::Waiting),
+        }
+        let (context, this) = (self.clients.context.clone(), Rc::downgrade(self));
+        let watch = async move {
+            let is_allowed = async {
+                while this.upgrade().is_some_and(|it| !it.clients.access.may_read(&it.user, topic)) {
+                    context.node.image_changed().await;
+                }
+            };
+            let outcome = within(ACL_TIMEOUT, is_allowed).await.map_or(AclWait::TimedOut, |()| AclWait::None);
+            if let Some(this) = this.upgrade() {
+                this.acl_wait.set(outcome);
+                this.wake();
+            }
+        };
+        runtime::spawn(watch).detach();
+        true
     }
 
     /// Keeps a queued message that an ACL denies, since ACLs are replaced in two steps. False if it has to be dropped.

@@ -59,6 +59,7 @@ impl Fanout {
     pub async fn reach(&self, interests: &[Rc<Interest>], state: &mut State) -> Result<Unchecked, Unavailable> {
         self.sync(interests).await?;
         let (topics, mut unchecked, mut changed) = (topics_of(interests), Unchecked::new(), Epochs::new());
+        let mut without_epoch = Vec::new();
         for followed in &topics {
             for id in followed.epochs.borrow().keys() {
                 let current =
@@ -67,8 +68,19 @@ impl Fanout {
                 match (current, state.epochs.get(id)) {
                     (None, _) => _ = unchecked.insert(*id),
                     (Some(current), Some(&stored)) if stored != current || !is_exact => _ = changed.insert(*id, stored),
+                    (Some(current), None) if current.0 > 0 => {
+                        let live = followed.cursors.borrow().get(id).map(|it| it.offset);
+                        let ahead = state.positions.get(id).filter(|it| Some(**it) > live);
+                        without_epoch.extend(ahead.map(|&offset| (Position { partition: *id, offset }, current)));
+                    }
                     _ => {}
                 }
+            }
+        }
+        // An older release stored no epochs. If the log ends before a position, the last change of leader is taken for the cause.
+        for (position, current) in without_epoch {
+            if !Box::pin(log::await_end(&self.context, position)).await? {
+                changed.insert(position.partition, LeaderEpoch(current.0 - 1));
             }
         }
         if !changed.is_empty() {

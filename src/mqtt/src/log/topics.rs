@@ -53,9 +53,14 @@ impl Topics {
 
     /// The partition that Kafka's producer would choose for the message's key or levels. `None` if its topic does not exist.
     pub fn partition_of(&self, message: &Message) -> Option<TopicIdPartition> {
+        self.partition_of_name(message.route, &message.topic)
+    }
+
+    /// The same for an MQTT topic that maps to `route`.
+    pub fn partition_of_name(&self, route: TopicIndex, name: &str) -> Option<TopicIdPartition> {
         self.context.node.with_image(|image| {
-            let topic = image.topic_by_name(self.context.shared.routing.name(message.route))?;
-            let key = partition_key(&self.context.config().partition_levels, &message.topic);
+            let topic = image.topic_by_name(self.context.shared.routing.name(route))?;
+            let key = partition_key(&self.context.config().partition_levels, name);
             let partition = partition_of_key(key.as_bytes(), topic.partitions.len()) as i32;
             Some(TopicIdPartition { topic_id: topic.id, partition })
         })

@@ -8,7 +8,8 @@ mod reconcile;
 use crate::codec::Publish;
 use crate::context::{Context, Unavailable};
 use crate::log::{
-    AppendError, Cache, NewRecord, Position, Producer, Receipt, Register, Topics, Writer, state_partition,
+    AppendError, Cache, NewRecord, Position, Producer, Receipt, Register, Topics, Writer, is_leaderless,
+    state_partition,
 };
 use crate::message::{Message, Publisher};
 use crate::retained::{Retained, charge_of};
@@ -113,9 +114,18 @@ impl Publishing {
         })
     }
 
+    /// Whether the partition of a message with this MQTT topic has no leader.
+    pub fn lacks_leader(&self, name: &str) -> bool {
+        let partition = self.context.shared.routing.route(name).and_then(|it| self.topics.partition_of_name(it, name));
+        partition.is_some_and(|it| is_leaderless(&self.context, &it))
+    }
+
     /// All steps for a will. It is not retained if there is no room, and dropped if its topic refuses it.
     pub async fn publish_will(&self, will: &Publish, author: Author<'_>) -> Result<(), Unavailable> {
-        let Some(route) = self.context.shared.routing.route(&will.topic) else { return Ok(()) };
+        let Some(route) = self.context.shared.routing.route(&will.topic) else {
+            self.context.count_dropped(DropReason::PublishRefused, 1);
+            return Ok(());
+        };
         let message = &Message { needs_checksum: true, ..Message::new(will.clone(), route, || clock::now().wall) };
         let partition = self.topics.create_partition_of(message).await?;
         let mut copies = Vec::new();

@@ -22,6 +22,7 @@ const IDLE_TICK: Duration = Duration::from_secs(1);
 const TURN_MS: i64 = 3000;
 /// A fenced broker may still write, and a tombstone has no condition: it must not meet the state that follows a claim.
 const CLAIM_SECONDS: u32 = 300;
+const LEADER_POLL_MS: i64 = 1000;
 const SCANNED_AT_ONCE: usize = 1000;
 const JOBS_AT_ONCE: usize = 10_000;
 /// A scan is followed by a pause of so many times its duration.
@@ -147,6 +148,10 @@ async fn find_jobs(sessions: &Sessions, brokers: &Brokers) -> Vec<(Key, Entry, J
                 for (entry, job, due) in jobs_of(&view, &table, key, entries) {
                     let turn = brokers.turn(view.broker, entry.value.broker.0);
                     match TimestampMs(due.0.saturating_add(turn * TURN_MS)) {
+                        // It would hold up the other jobs until its timeout.
+                        due if due <= now && job == Job::Advance && awaits_leader(sessions, &entry.value) => {
+                            sessions.next_due.set(TimestampMs(now.0 + LEADER_POLL_MS).min(sessions.next_due.get()));
+                        }
                         due if due <= now => jobs.push((key.clone(), entry.clone(), job)),
                         due => sessions.next_due.set(due.min(sessions.next_due.get())),
                     }
@@ -159,6 +164,12 @@ async fn find_jobs(sessions: &Sessions, brokers: &Brokers) -> Vec<(Key, Entry, J
         }
         runtime::yield_now().await;
     }
+}
+
+/// Whether the next step is to publish a will, to a partition without a leader.
+fn awaits_leader(sessions: &Sessions, value: &Value) -> bool {
+    (value.phase == Phase::Offline || value.content.will_delay_seconds() == Some(0))
+        && sessions.will_lacks_leader(&value.content)
 }
 
 impl Brokers {

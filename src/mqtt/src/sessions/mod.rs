@@ -28,6 +28,7 @@ use crate::codec::Reader;
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, poll_until, within};
 use crate::log::{AppendError, Feed, NewRecord, Position, Receipt, Revocation, Sink, Start, state_partition};
 use crate::publishing::Publishing;
+use crate::stats::DropReason;
 use auxiliary::Auxiliary;
 use corelog_base::local::Event;
 use corelog_base::topic::{MQTT_RETAINED_TOPIC, MQTT_SESSIONS_TOPIC};
@@ -265,7 +266,11 @@ impl Sessions {
         value.time = if value.phase == Phase::Offline { value.time.min(now) } else { now };
         let is_over = clean_start || value.after(value.content.expiry_seconds) <= now;
         if value.content.will_delay_seconds().is_some_and(|delay| is_over || value.after(delay) <= now) {
-            self.publish_will(key, id, &value.content).await?;
+            // Waiting would lock the client out, and later the will would follow its new messages.
+            match self.will_lacks_leader(&value.content) {
+                true => self.context.count_dropped(DropReason::WillObsolete, 1),
+                false => self.publish_will(key, id, &value.content).await?,
+            }
         }
         Ok(State::decode(&value.content.state).ok().filter(|_| !is_over))
     }
@@ -304,6 +309,7 @@ impl Sessions {
                 && self.active.borrow().get(&id).is_some_and(|it| !it.revocation.is_revoked())
         };
         if let Some(content) = content.as_mut().filter(|it| it.will_delay_seconds() == Some(0) && is_held())
+            && !self.will_lacks_leader(content)
             && self.publish_will(key, id, content).await.is_ok()
         {
             content.will = None;
@@ -418,6 +424,10 @@ impl Sessions {
         self.context.node.with_image(|image| {
             epoch > image.offset().0 || image.broker(broker).is_some_and(|it| it.epoch <= epoch && !it.fenced)
         })
+    }
+
+    fn will_lacks_leader(&self, content: &Content) -> bool {
+        content.will.as_ref().is_some_and(|will| self.publishing.lacks_leader(&will.message.topic))
     }
 
     async fn publish_will(&self, key: &Key, id: u64, content: &Content) -> Result<(), Unavailable> {

@@ -108,7 +108,7 @@ fn what_protoc_refuses_or_reads_as_nothing_is_refused_by_its_cause() {
     ] {
         assert_refused(Format::Protobuf, text, cause);
     }
-    assert_eq!(parse(Format::Protobuf, "message A {}\rmessage B {}").message_names(), ["A", "B"]);
+    assert_eq!(parse(Format::Protobuf, "message A {}\rmessage B {}").record_names(), ["A", "B"]);
 }
 
 #[test]

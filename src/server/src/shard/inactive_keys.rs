@@ -2,6 +2,7 @@
 
 use super::Shard;
 use corelog_config::ConfigSource;
+use corelog_metadata::features::KRAFT_VERSION;
 use corelog_metadata::inactive_keys::InactiveKey;
 use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
 use std::collections::BTreeSet;
@@ -11,9 +12,21 @@ const KINDS: [ResourceType; 3] = [ResourceType::Broker, ResourceType::Group, Res
 /// Of the properties file, and of all brokers, groups and topics.
 pub fn all(shard: &Shard, image: &MetadataImage) -> BTreeSet<InactiveKey> {
     let settings = shard.shared.config.settings.all().iter().filter(|it| it.source == ConfigSource::StaticBroker);
-    let given = settings.filter_map(|it| InactiveKey::of(it.key.name, it.text.as_deref()?, |name| image.feature(name)));
+    let level_of = |name: &str| if name == KRAFT_VERSION { kraft_version(shard) } else { image.feature(name) };
+    let given = settings.filter_map(|it| InactiveKey::of(it.key.name, it.text.as_deref()?, level_of));
     let resources = KINDS.into_iter().flat_map(|kind| image.configured(kind).map(move |name| (kind, name)));
     given.chain(resources.flat_map(|(kind, name)| InactiveKey::in_config(image, kind, name))).collect()
+}
+
+/// It is not in the image. While it is unknown, no key counts as inactive.
+fn kraft_version(shard: &Shard) -> i16 {
+    let of_controller = || {
+        let versions = shard.cluster.controller_versions()?;
+        Some(
+            versions.finalized_features.iter().find(|it| it.name == KRAFT_VERSION).map_or(0, |it| it.max_version_level),
+        )
+    };
+    shard.control.quorum().map(|it| it.kraft_version()).or_else(of_controller).unwrap_or(i16::MAX)
 }
 
 /// One line for each key, whatever the number of resources that have it.
@@ -24,4 +37,10 @@ pub(super) fn log_changes(shard: &Shard, image: &MetadataImage, delta: &Metadata
         false => changed.flat_map(|(kind, name)| InactiveKey::in_config(image, kind, name)).collect(),
     };
     keys.iter().for_each(|key| tracing::warn!("{key}"));
+}
+
+/// A controller tells only of the quorum's keys. Brokers act on the others.
+pub(super) fn log_of_controller(shard: &Shard, image: &MetadataImage) {
+    let keys = all(shard, image).into_iter().filter(|it| it.key.starts_with("controller."));
+    keys.for_each(|key| tracing::warn!("{key}"));
 }

@@ -72,6 +72,7 @@ async fn archive_all(shard: Rc<Shard>, queue: Rc<Queue>) {
     let (mut failures, stats, group) = (0, &shard.stats.share, &*queue.key.group);
     // It shrinks until a refused letter is alone in its batch.
     let (mut count_max, mut has_logged) = (usize::MAX, false);
+    let mut dropped = 0;
     while let Some(letters) = queue.with(|share| Vec::from_iter(share.dead_letters())).filter(|it| !it.is_empty()) {
         let (end, is_written) = match write_batch(&shard, &queue, &letters, count_max).await {
             Ok(end) => {
@@ -107,9 +108,13 @@ async fn archive_all(shard: Rc<Shard>, queue: Rc<Queue>) {
             stats.count_dead_letters(&queue.key.group, DeadLetterCounts { records, ..Default::default() });
         } else {
             stats.dead_letters_dropped.set(stats.dead_letters_dropped.get() + records);
+            dropped += records;
         }
         // If this fails, the start offset of a later write covers these records.
         drop(persist(&shard, &queue, write).await);
+    }
+    if dropped > 1 {
+        tracing::error!(group, "{dropped} records in all were archived without dead letters");
     }
     queue.is_archiving.set(false);
     if queue.is_unused() {

@@ -36,6 +36,9 @@ impl Call<'_> {
         let mut items = Vec::new();
         for name in names {
             let entries = self.entries(kind, &name)?;
+            let set = entries.iter().filter(|it| source_name(it.config_source) != "DEFAULT_CONFIG");
+            let set = Vec::from_iter(set.map(|it| (it.name.to_string(), it.value.as_deref().map(str::to_owned))));
+            self.warn_of_inactive_keys(&set, streams)?;
             if self.arguments.connect.json() {
                 items.push(item(plural, &name, &entries));
                 continue;
@@ -137,7 +140,7 @@ impl Call<'_> {
         Ok(self.cluster.alter_configs(kind, name, changes)?)
     }
 
-    /// The change is made, so a broker that does not tell its features is no failure.
+    /// A broker that does not tell its features is no failure.
     pub fn warn_of_inactive_keys(&mut self, changes: &[Change], streams: &mut Streams<'_>) -> std::io::Result<()> {
         let values = || changes.iter().filter_map(|(key, value)| Some((key, value.as_deref()?)));
         if !values().any(|(key, value)| InactiveKey::of(key, value, |_| 0).is_some()) {
