@@ -199,9 +199,6 @@ pub fn take_controller_image(shard: &Rc<Shard>, image: Arc<MetadataImage>) {
     let node = shard.shared.identity.node_id;
     take_quotas(shard, &image);
     let before = shard.image.replace(image.clone());
-    if before.metadata_version() != image.metadata_version() {
-        super::inactive_keys::log_of_controller(shard, &image);
-    }
     if before.broker_configs(node) != image.broker_configs(node) {
         shard.settle(&image);
         shard.control.balancing.reconfigured.notify();

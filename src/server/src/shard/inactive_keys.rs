@@ -40,7 +40,7 @@ pub(super) fn log_changes(shard: &Shard, image: &MetadataImage, delta: &Metadata
 }
 
 /// A controller tells only of the quorum's keys. Brokers act on the others.
-pub(super) fn log_of_controller(shard: &Shard, image: &MetadataImage) {
+pub fn log_of_controller(shard: &Shard, image: &MetadataImage) {
     let keys = all(shard, image).into_iter().filter(|it| it.key.starts_with("controller."));
     keys.for_each(|key| tracing::warn!("{key}"));
 }

@@ -9,7 +9,7 @@ use super::Failure;
 use super::stalled_dirs::report_stalled_dirs;
 use super::startup::{self, Startup};
 use crate::shard::cluster::controller_connection;
-use crate::shard::{Ending, Shard, take_controller_image};
+use crate::shard::{Ending, Shard, inactive_keys, take_controller_image};
 use corelog_cluster::peer::{Connection, Node};
 use corelog_cluster::raft::{Endpoint, Quorum, QuorumConfig, QuorumHost, VoterDisk};
 use corelog_metadata::loader::Loader;
@@ -18,6 +18,7 @@ use corelog_metadata::{MetadataImage, MetadataRecord};
 use corelog_ring::mailbox::Sender;
 use corelog_ring::runtime;
 use futures_lite::future::or;
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -36,11 +37,12 @@ pub enum QuorumEvent {
 struct Controller {
     shard: Rc<Shard>,
     broker: Option<Sender<QuorumEvent>>,
+    has_committed_image: Cell<bool>,
 }
 
 /// Starts, serves and stops. `broker` is that of a combined node.
 pub async fn run(shard: &Rc<Shard>, startup: Startup, broker: Option<Sender<QuorumEvent>>) -> Ending {
-    let controller = Rc::new(Controller { shard: shard.clone(), broker });
+    let controller = Rc::new(Controller { shard: shard.clone(), broker, has_committed_image: Cell::new(false) });
     let outcome = controller.serve(startup).await.map_err(|Failure(why)| why);
     shard.stop_serving();
     tracing::info!("{}", if controller.broker.is_some() { "the controller has stopped" } else { "stopped" });
@@ -126,6 +128,9 @@ impl QuorumHost for Controller {
         }
         let image = Arc::new(image.clone());
         take_controller_image(&self.shard, image.clone());
+        if !self.has_committed_image.replace(true) && self.broker.is_none() {
+            inactive_keys::log_of_controller(&self.shard, &image);
+        }
         self.tell_broker(QuorumEvent::Committed(image));
     }
 
