@@ -12,7 +12,7 @@ use corelog_protocol::messages::{BrokerRegistrationChangeRecord, ConfigRecord, P
 
 /// The least jump of a partition's leader epoch.
 pub const EPOCH_STEP: i32 = 100_000;
-/// After so many elections without a record, a leader takes its log for that of another history. A mistake only costs a jump.
+/// If a log's last record is this many leader epochs old, another recovery may have written it. A wrong guess only raises the epoch.
 const ELECTIONS_MAX: i32 = 100;
 /// A producer id that was handed out twice would get its records dropped as duplicates.
 const PRODUCER_ID_STEP: i64 = 1_000_000_000;

@@ -16,7 +16,7 @@ pub(super) type TopicSegments = BTreeMap<i32, Vec<SegmentMetadata>>;
 #[derive(Default)]
 pub(super) struct Content {
     pub cluster: Option<Stored<ClusterCatalog>>,
-    /// By `--catalog-before`.
+    /// The operator chose the catalog with `--catalog-before`.
     pub is_catalog_chosen: bool,
     /// What all brokers have written, merged.
     pub brokers: BrokerCatalog,

@@ -257,7 +257,7 @@ impl Connection {
                 _ if exactly_once_ticket(&delivery).is_some_and(|ticket| !self.take_ticket(ticket)) => {}
                 Some(DropReason::ReadDenied) if self.keep_denied(&delivery) => {}
                 Some(reason) => {
-                    // One without a topic stands in for a message that is counted already.
+                    // A message without a topic is the placeholder for a lost one, which is already counted.
                     self.context().count_dropped(reason, (!delivery.message.topic.is_empty()).into());
                     outbound.finish(&delivery);
                 }

@@ -13,10 +13,10 @@ use futures_lite::future::or;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Beyond so many, denied messages from a former topic pause their partition.
+/// The most denied messages that are withheld from a topic that an earlier rule mapped them to. The next one pauses its partition.
 const REMAPPED_MAX: usize = 1000;
 
-/// How long a worker without a persistent session waits for an ACL. Its end may be that of its group's backlog.
+/// How long a member without a persistent session waits for an ACL. Closing the last member discards the group's backlog.
 const ACL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether a connection's queue waits for an ACL.

@@ -18,7 +18,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// After so long a task that waits for a change of the metadata notices that its subscriber has ended.
+/// How often a task that waits for a metadata change checks whether its subscriber still exists.
 pub const WATCH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A subscriber's place in a partition that it does not read now.

@@ -44,7 +44,7 @@ use table::{ENTRY_BYTES, Entry, Table, Unsettled};
 
 /// How long a new holder waits for the last state of the previous one, whose broker may be dead and not fenced yet.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// A claim that takes longer gives way to those that were made meanwhile.
+/// A claim that takes longer to commit fails if another connection has claimed the session meanwhile.
 const LATE_CLAIM: Duration = Duration::from_secs(1);
 /// While the memory is used up, a session stores so many messages in flight in each direction, and retained ones.
 pub const SAVED_MESSAGES_GUARANTEED: usize = 16;

@@ -112,7 +112,7 @@ pub(crate) struct Decider<'a> {
     pub scope: &'a str,
     /// `corelog.registry.max.bytes`.
     pub bytes_max: usize,
-    /// In which the leader of `_schemas` decides.
+    /// The current leader epoch of `_schemas`.
     pub epoch: LeaderEpoch,
     pub now: TimestampMs,
 }

@@ -11,14 +11,18 @@ const KINDS: [ResourceType; 3] = [ResourceType::Broker, ResourceType::Group, Res
 
 /// Of the properties file, and of all brokers, groups and topics.
 pub fn all(shard: &Shard, image: &MetadataImage) -> BTreeSet<InactiveKey> {
-    let settings = shard.shared.config.settings.all().iter().filter(|it| it.source == ConfigSource::StaticBroker);
-    let level_of = |name: &str| if name == KRAFT_VERSION { kraft_version(shard) } else { image.feature(name) };
-    let given = settings.filter_map(|it| InactiveKey::of(it.key.name, it.text.as_deref()?, level_of));
     let resources = KINDS.into_iter().flat_map(|kind| image.configured(kind).map(move |name| (kind, name)));
-    given.chain(resources.flat_map(|(kind, name)| InactiveKey::in_config(image, kind, name))).collect()
+    let dynamic = resources.flat_map(|(kind, name)| InactiveKey::in_config(image, kind, name));
+    of_properties(shard, image).into_iter().chain(dynamic).collect()
 }
 
-/// It is not in the image. While it is unknown, no key counts as inactive.
+fn of_properties(shard: &Shard, image: &MetadataImage) -> Vec<InactiveKey> {
+    let settings = shard.shared.config.settings.all().iter().filter(|it| it.source == ConfigSource::StaticBroker);
+    let level_of = |name: &str| if name == KRAFT_VERSION { kraft_version(shard) } else { image.feature(name) };
+    settings.filter_map(|it| InactiveKey::of(it.key.name, it.text.as_deref()?, level_of)).collect()
+}
+
+/// The metadata image does not have this feature. While it is unknown, no key counts as inactive.
 fn kraft_version(shard: &Shard) -> i16 {
     let of_controller = || {
         let versions = shard.cluster.controller_versions()?;
@@ -39,8 +43,8 @@ pub(super) fn log_changes(shard: &Shard, image: &MetadataImage, delta: &Metadata
     keys.iter().for_each(|key| tracing::warn!("{key}"));
 }
 
-/// A controller tells only of the quorum's keys. Brokers act on the others.
+/// A controller logs only the quorum's keys. The others are broker settings.
 pub fn log_of_controller(shard: &Shard, image: &MetadataImage) {
-    let keys = all(shard, image).into_iter().filter(|it| it.key.starts_with("controller."));
+    let keys = of_properties(shard, image).into_iter().filter(|it| it.key.starts_with("controller."));
     keys.for_each(|key| tracing::warn!("{key}"));
 }

@@ -33,12 +33,11 @@ impl Call<'_> {
             Some(name) => vec![name],
             None => self.names(kind)?,
         };
-        let mut items = Vec::new();
+        let (mut items, mut configured) = (Vec::new(), Vec::new());
         for name in names {
             let entries = self.entries(kind, &name)?;
             let set = entries.iter().filter(|it| source_name(it.config_source) != "DEFAULT_CONFIG");
-            let set = Vec::from_iter(set.map(|it| (it.name.to_string(), it.value.as_deref().map(str::to_owned))));
-            self.warn_of_inactive_keys(&set, streams)?;
+            configured.extend(set.map(|it| (it.name.to_string(), it.value.as_deref().map(str::to_owned))));
             if self.arguments.connect.json() {
                 items.push(item(plural, &name, &entries));
                 continue;
@@ -50,6 +49,7 @@ impl Call<'_> {
             }
             entries.iter().try_for_each(|entry| print(entry, streams))?;
         }
+        self.warn_of_inactive_keys(&configured, streams)?;
         if self.arguments.connect.json() {
             json(streams, &Json::Array(items))?;
         }
@@ -140,7 +140,7 @@ impl Call<'_> {
         Ok(self.cluster.alter_configs(kind, name, changes)?)
     }
 
-    /// A broker that does not tell its features is no failure.
+    /// If the broker does not report its feature levels, there is no warning and no error.
     pub fn warn_of_inactive_keys(&mut self, changes: &[Change], streams: &mut Streams<'_>) -> std::io::Result<()> {
         let values = || changes.iter().filter_map(|(key, value)| Some((key, value.as_deref()?)));
         if !values().any(|(key, value)| InactiveKey::of(key, value, |_| 0).is_some()) {
