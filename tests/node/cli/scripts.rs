@@ -126,7 +126,8 @@ fn a_daemon_is_started_and_stopped_by_its_node_id() {
     command.args(["-daemon", "server.properties"]).current_dir(dir.path());
     command.env("CORELOG_BIN", CORELOG).env("LOG_DIR", dir.path().join("out"));
     assert_eq!(said(command).code, Some(0));
-    until("it listens", || log(dir.path()).contains("listening on"));
+    // A start that is stopped before it has opened the logs leaves no clean-shutdown file.
+    until("it is ready", || log(dir.path()).contains("INFO ready"));
     assert_eq!(run(script("kafka-server-stop.sh"), &stop, dir.path()).code, Some(0));
     until("it has stopped cleanly", || dir.path().join("logs/.kafka_cleanshutdown").exists());
 }

@@ -4,6 +4,7 @@ use super::startup::{self, Startup};
 use super::{Failure, stop};
 use crate::shard::log_dir_moves::cordon_at_start;
 use crate::shard::maintenance::sweep_delegation_tokens;
+use crate::shard::replication::until_leaders_resumed;
 use crate::shard::{Ending, Shard, SharedServices, change_metadata};
 use corelog_base::ErrorCode;
 use corelog_cluster::controller::{BrokerStart, assign_directories, register_broker, shut_down_broker, unfence_broker};
@@ -57,7 +58,10 @@ async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     // Not in the background: it takes the turn of the metadata writer, which requests wait for.
     runtime::spawn(sweep_delegation_tokens(shard.clone())).detach();
     runtime::spawn(super::stalled_dirs::report_stalled_dirs(shard.clone())).detach();
-    startup.announce_ready(shard);
+    // A script that waits for readiness expects its first write to succeed.
+    if startup::unless_ending(shard, until_leaders_resumed(shard)).await.is_some() {
+        startup.announce_ready(shard);
+    }
     Ok(())
 }
 

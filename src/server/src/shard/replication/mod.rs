@@ -21,6 +21,7 @@ pub use fetcher::FetcherFacts;
 pub use follower_pipeline::FollowerPipeline;
 pub use follower_reads::{FollowerRequest, PartitionUpdate};
 pub use follower_session::FollowerSession;
+pub use remote_resume::until_leaders_resumed;
 
 use super::maintenance::housekeeping::set_checkpoint;
 use super::{CONTROLLER, Shard};

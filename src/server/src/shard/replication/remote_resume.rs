@@ -5,15 +5,15 @@
 use super::truncation::start_truncation;
 use crate::partition::Partition;
 use crate::shard::remote::{ResumePoint, ResumeRequest, find_resume_point, is_snapshot};
-use crate::shard::{ControllerChannel, Shard, change_metadata};
+use crate::shard::{ControllerChannel, Shard, call_all, change_metadata};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use corelog_cluster::controller::{Decision, RAISE_LEADER_EPOCH, raise_leader_epoch};
 use corelog_log::Truncation;
 use corelog_log::removal::{Cause, Disposal};
-use corelog_metadata::recovery::{EPOCH_STEP, is_held, is_of_other_recovery};
+use corelog_metadata::recovery::{EPOCH_STEP, epoch_step, is_held, is_of_other_recovery};
 use corelog_metadata::{LeaderRecoveryState, MetadataImage};
 use corelog_protocol::messages::alter_partition_request::{AlterPartitionRequest, PartitionData, TopicData};
-use corelog_ring::{process, runtime};
+use corelog_ring::runtime;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -45,6 +45,18 @@ impl WaitingLeaders {
             self.workers.update(|workers| workers + 1);
             shard.post(shard.index, |shard| runtime::spawn(work(shard.clone())).detach());
         }
+    }
+}
+
+/// Returns once no leader of this node waits, or after [`PATIENCE`].
+pub async fn until_leaders_resumed(shard: &Rc<Shard>) {
+    let deadline = shard.now().mono.plus(PATIENCE);
+    let has_waiting = |shard: Rc<Shard>| async move { shard.replication.waiting_leaders.workers.get() > 0 };
+    while shard.shared.remote_logs.get().is_some()
+        && shard.now().mono < deadline
+        && call_all(shard, has_waiting).await.into_iter().any(|waits| waits.unwrap_or(false))
+    {
+        runtime::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -176,10 +188,7 @@ async fn choose_epoch(
     if !(is_required || (is_recovered && elected_in.0 < far)) {
         return Ok(elected_in);
     }
-    // Two restores of one backup should differ too.
-    let mut random = [0; 2];
-    process::random_bytes(&mut random);
-    let wanted = LeaderEpoch(far.saturating_add(u16::from_le_bytes(random).into()));
+    let wanted = LeaderEpoch(used.0.saturating_add(epoch_step(shard.now().wall)));
     match request_epoch(shard, request.id, elected_in, wanted).await? {
         ErrorCode::None => Ok(wanted),
         ErrorCode::NotController | ErrorCode::InvalidRequest if !is_required => Ok(elected_in),
