@@ -349,6 +349,32 @@ def test_a_frozen_only_disk_is_logged_and_with_isolation_blocks_no_core(large_di
     assert produced.result() == 0
 
 
+def test_pages_that_a_backup_still_waits_for_block_no_core(disk, make_broker, tmp_path):
+    healthy = tmp_path / "healthy"
+    node = Standalone(make_broker(log_dirs=f"{disk.path}/data,{healthy}", metadata_log_dir=healthy, corelog_cores=1).start())
+    for topic in ("a", "b"):
+        node.create_topic(topic, [[1]])
+        assert node.produce(topic, [bytes(100_000)]) == 0
+    topic, hung_topic = ("a", "b") if (healthy / "a-0").exists() else ("b", "a")
+    request = {"ReplicaId": -1, "MaxBytes": 1 << 20, "Topics": [{"Topic": hung_topic, "Partitions": [{"Partition": 0, "PartitionMaxBytes": 1 << 20}]}]}
+    fetch = lambda: node.ask(1, 12, node.broker, **request)["Responses"][0]["Partitions"][0]["Records"]
+    records = fetch()
+    with open(next(disk.path.glob("data/*-0/*.log")), "rb") as segment, ThreadPoolExecutor(1) as pool:
+        os.fsync(segment)
+        os.posix_fadvise(segment.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        os.posix_fadvise(segment.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        os.pread(segment.fileno(), 32_768, 0)
+        stop_device(disk)
+        try:
+            os.posix_fadvise(segment.fileno(), 0, 0, os.POSIX_FADV_WILLNEED)
+            fetched = pool.submit(fetch)
+            for _ in range(200):
+                assert node.produce(topic, [b"x"]) == 0
+        finally:
+            disk.device.process.send_signal(signal.SIGCONT)
+        assert fetched.result() == records
+
+
 def test_doctor_names_a_directory_in_which_reads_hang(tmp_path):
     os.mkfifo(tmp_path / "meta.properties")
     (tmp_path / "server.properties").write_text(f"log.dirs={tmp_path}\n")

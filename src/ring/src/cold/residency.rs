@@ -2,6 +2,7 @@
 //! some seccomp filters it is missing, and on overlayfs it sees nothing, as the pages belong to the file below. There
 //! `mincore` of a mapping tells. Which of them is right is found out once for each device.
 
+use crate::errno;
 use crate::file::File;
 use crate::process::limits::page_bytes;
 use std::ptr::null_mut;
@@ -44,6 +45,12 @@ impl KnownResidency {
     }
 }
 
+struct PageCounts {
+    cached: u64,
+    /// Dirty, or being written back.
+    written: u64,
+}
+
 /// Pages that a range touches.
 pub(crate) fn pages_of(pos: u64, len: usize) -> u64 {
     (pos + len as u64).div_ceil(page_bytes()) - pos / page_bytes()
@@ -53,6 +60,28 @@ impl File {
     /// Whether the whole range is in the page cache. Where the kernel cannot tell, it is taken to be.
     pub fn is_resident(&self, pos: u64, len: usize) -> bool {
         self.resident_pages(pos, len).is_none_or(|pages| pages >= pages_of(pos, len))
+    }
+
+    /// Whether the range can be read without waiting for the disk. `cachestat` also counts pages that another reader, such as a
+    /// backup, is still waiting for.
+    pub(crate) fn is_up_to_date(&self, pos: u64, len: usize) -> bool {
+        let has_both_ends = || self.has_byte(pos) && self.has_byte(pos + len.saturating_sub(1) as u64);
+        match self.device().residency.get() {
+            Residency::Cachestat => self.page_counts(pos, len).is_none_or(|PageCounts { cached, written }| {
+                cached >= pages_of(pos, len) && (written >= cached || has_both_ends())
+            }),
+            Residency::Unknown => self.is_resident(pos, len) && has_both_ends(),
+            Residency::Mincore | Residency::Untold => self.is_resident(pos, len),
+        }
+    }
+
+    /// True also where the file system cannot tell.
+    fn has_byte(&self, pos: u64) -> bool {
+        let mut byte = 0_u8;
+        let iovec = libc::iovec { iov_base: (&raw mut byte).cast(), iov_len: 1 };
+        // SAFETY: the one vector describes `byte`.
+        let read = unsafe { libc::preadv2(self.fd(), &raw const iovec, 1, pos as i64, libc::RWF_NOWAIT) };
+        !errno::of_call(read).is_err_and(|error| error.raw_os_error() == Some(libc::EAGAIN))
     }
 
     /// How many pages of the range are in the page cache; `None` where the kernel cannot tell.
@@ -78,11 +107,15 @@ impl File {
     }
 
     fn cachestat(&self, pos: u64, len: usize) -> Option<u64> {
+        self.page_counts(pos, len).map(|counts| counts.cached)
+    }
+
+    fn page_counts(&self, pos: u64, len: usize) -> Option<PageCounts> {
         let range = [pos, len as u64];
         let mut stat = [0_u64; 5];
         // SAFETY: cachestat(fd, {offset, length}, {five counters}, 0) reads and writes just these arrays.
         let status = unsafe { libc::syscall(SYS_CACHESTAT, self.fd(), range.as_ptr(), stat.as_mut_ptr(), 0) };
-        (status == 0).then_some(stat[0])
+        (status == 0).then_some(PageCounts { cached: stat[0], written: stat[1] + stat[2] })
     }
 
     fn mincore(&self, pos: u64, len: usize) -> Option<u64> {
