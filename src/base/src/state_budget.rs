@@ -215,7 +215,7 @@ impl Budget {
     pub fn owner_limit(&self) -> usize {
         let share = match self.shared() {
             // Unlike a request to a group, an append does not take longer with more state.
-            Some((shared, StateKind::Producers)) => shared.bytes,
+            Some((shared, StateKind::Producers)) => return shared.bytes / 2,
             Some((shared, kind)) => shared.share(kind),
             None => self.limit(),
         };

@@ -97,6 +97,7 @@ def test_a_flood_of_producer_ids_spares_known_producers_and_other_partitions_and
     with Connection(broker.address) as connection:
         count = accepted((produce(connection, producer) == 0 for producer in itertools.count()), within=3_000)
         assert [produce(connection, count), produce(connection, 0, sequence=1), produce(connection, count, partition=1)] == [THROTTLED, 0, 0]
+    assert '"producers"' in get(broker, "/health")[1]
     held = used(broker, "producers")
     with Connection(broker.restart(corelog_state_max_bytes=1000).address) as connection:
         eventually(lambda: produce(connection, count - 1, sequence=1) == 0, "a known producer")

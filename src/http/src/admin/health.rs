@@ -52,10 +52,14 @@ impl Status {
 fn full_state_kinds(state: &StateBudget) -> Vec<&'static str> {
     use StateKind::{Groups, Offsets, Producers, Share, Transactions};
     // The user who holds most is refused before the limit.
-    let is_full = |budget: &Budget| budget.refusals() > 0 && budget.used() >= budget.limit() / 4 * 3;
+    let is_full = |kind: StateKind, budget: &Budget| {
+        // One full partition refuses all its new producers.
+        let limit = if kind == Producers { budget.limit().min(budget.owner_limit()) } else { budget.limit() };
+        budget.refusals() > 0 && budget.used() >= limit / 4 * 3
+    };
     [Groups, Offsets, Producers, Transactions, Share]
         .into_iter()
-        .filter(|kind| is_full(state.of(*kind)))
+        .filter(|kind| is_full(*kind, state.of(*kind)))
         .map(StateKind::name)
         .collect()
 }
