@@ -8,7 +8,7 @@ import paho.mqtt.client as paho
 import pytest
 from harness import mqtt
 from harness.cluster import CORELOG, wait_for
-from harness.console import ask, produce
+from harness.console import ask, create_topics, produce
 from harness.mqtt import PUBACK, PUBLISH, PUBREC, Client, refusal
 from harness.observe import ADMIN, eventually, metric
 from harness.sasl import AUTHORIZER, PLAIN_USERS, add_listener, allow
@@ -27,6 +27,11 @@ def dropped(node, reason):
 
 def delete_all(node, topic="mqtt"):
     ask(node, 21, 2, Topics=[{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Offset": -1}]}], TimeoutMs=30000)
+
+
+def revoke_read(node, topic):
+    ask(node, 31, 2, Filters=[{"ResourceTypeFilter": TOPIC, "PatternTypeFilter": 1, "PrincipalFilter": "User:alice", "ResourceNameFilter": topic,
+                               "HostFilter": None, "Operation": READ, "PermissionType": 3}])
 
 
 class Paho:
@@ -265,8 +270,7 @@ def test_a_backlog_waits_while_its_acl_is_replaced(make_broker, prefix):
         device.receive(ack=False)
         device.disconnect()
         source.publish_all([("jobs", it) for it in jobs[1:]])
-        ask(node, 31, 2, Filters=[{"ResourceTypeFilter": TOPIC, "PatternTypeFilter": 1, "PrincipalFilter": "User:alice", "ResourceNameFilter": None,
-                                   "HostFilter": None, "Operation": READ, "PermissionType": 3}])
+        revoke_read(node, "mqtt")
     if prefix:
         assert refusal(node, **session) == DENIED
         allow(node, "alice", READ, TOPIC, "mqtt")
@@ -279,8 +283,7 @@ def test_a_backlog_waits_while_its_acl_is_replaced(make_broker, prefix):
     with Client(node, **session) as device:
         assert device.payloads(50) == jobs and dropped(node, "read_denied") == 0
         if not prefix:
-            ask(node, 31, 2, Filters=[{"ResourceTypeFilter": TOPIC, "PatternTypeFilter": 1, "PrincipalFilter": "User:alice", "ResourceNameFilter": None,
-                                       "HostFilter": None, "Operation": READ, "PermissionType": 3}])
+            revoke_read(node, "mqtt")
             with Client(node, user="bob") as source:
                 source.publish("jobs", b"count", qos=0)
                 source.publish_all([("jobs", it) for it in jobs])
@@ -361,3 +364,40 @@ def test_a_worker_without_a_session_keeps_its_backlog_and_a_denied_will_is_count
         assert not worker.messages
         allow(node, "alice", READ, TOPIC, "mqtt")
         assert [it.payload for it in first] + worker.payloads(168) == jobs
+
+
+def test_a_worker_without_a_session_is_closed_if_its_acl_stays_away(make_broker):
+    node = make_broker(super_users="User:ANONYMOUS", **AUTHORIZER, **ADMIN)
+    add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS})
+    mqtt.listen(node).start()
+    for user, operation, kind, name in [("alice", READ, TOPIC, "mqtt"), ("alice", READ, GROUP, "g"), ("bob", WRITE, TOPIC, "mqtt")]:
+        allow(node, user, operation, kind, name)
+    with Client(node, user="alice") as worker, Client(node, user="bob") as source:
+        worker.subscribe("$share/g/jobs")
+        revoke_read(node, "mqtt")
+        source.publish("jobs")
+        worker.socket.settimeout(120)
+        assert worker.closed() == DENIED and not worker.messages
+
+
+def test_a_backlog_of_an_earlier_rule_loses_nothing_past_the_limit_of_withheld_messages(make_broker):
+    node = make_broker(super_users="User:ANONYMOUS", **AUTHORIZER, **ADMIN)
+    add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS})
+    mqtt.listen(node).start()
+    for user, operation, name in [("alice", READ, "mqtt"), ("alice", READ, "jobs"), ("bob", WRITE, "mqtt")]:
+        allow(node, user, operation, TOPIC, name)
+    create_topics(node, "jobs")
+    session, jobs = {"client_id": "a", "user": "alice", "expiry": 600}, [b"%d" % n for n in range(1200)]
+    with Client(node, **session) as device, Client(node, user="bob") as source:
+        device.subscribe("jobs")
+        device.disconnect()
+        source.publish_all([("jobs", it) for it in jobs])
+    revoke_read(node, "jobs")
+    with Client(node.restart(corelog_mqtt_topic_rules="jobs -> jobs"), **session) as device:
+        eventually(lambda: metric(node, "corelog_mqtt_catch_up_bytes_total") > 0, "the backlog is read")
+        device.ping()
+        assert not device.messages
+        allow(node, "alice", READ, TOPIC, "jobs")
+        assert device.closed() == 0x89
+    with Client(node, **session) as device:
+        assert device.payloads(len(jobs)) == jobs and dropped(node, "read_denied") == 0
