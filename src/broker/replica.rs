@@ -1,6 +1,6 @@
 //! The running node's side of `corelog replica`, on the thread of the control socket.
 
-use corelog_cli::control::{ACCEPT_REPLICA, DISCARD_REPLICA, DONE, REBUILD_REPLICA};
+use corelog_cli::control::{ACCEPT_REPLICA, DONE, REBUILD_REPLICA};
 use corelog_log::format::names::{self, DirKind};
 use corelog_server::node::{Handle, ReplicaOrder};
 
@@ -9,7 +9,6 @@ pub fn answer(node: &Handle, request: &str) -> Option<String> {
     let (order, partition) = match request.split_once(' ')? {
         (ACCEPT_REPLICA, partition) => (ReplicaOrder::Accept, partition),
         (REBUILD_REPLICA, partition) => (ReplicaOrder::Rebuild, partition),
-        (DISCARD_REPLICA, partition) => (ReplicaOrder::DiscardAndRebuild, partition),
         _ => return None,
     };
     let Some((DirKind::Live, name)) = names::parse(partition) else {

@@ -19,7 +19,6 @@ pub const READY: &str = "ready: ";
 /// These are followed by a space and a partition. The answer on success is [`DONE`].
 pub const ACCEPT_REPLICA: &str = "accept-replica";
 pub const REBUILD_REPLICA: &str = "rebuild-replica";
-pub const DISCARD_REPLICA: &str = "discard-replica";
 pub const DONE: &str = "done";
 /// How long the command waits for each step. Flushing many logs takes the longest.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(300);

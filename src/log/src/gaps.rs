@@ -60,7 +60,8 @@ pub struct GapHistory {
     /// Of the expired tombstones and markers that the last compaction kept for an absent replica.
     pub held_bytes: u64,
     /// The base offsets and sizes of the segments before `compacted_before`, as the last compaction left them or as they were copied.
-    pub segments: Vec<(Offset, u64)>,
+    /// A size is `None` if it may have changed since.
+    pub segments: Vec<(Offset, Option<u64>)>,
     /// Only the cleaner's checkpoint says that the log is compacted beyond this, so the next round maps the keys from here.
     pub unconfirmed_from: Option<Offset>,
     /// Records before this offset are lost, and no operator has accepted that.
@@ -203,7 +204,12 @@ impl GapHistory {
 
     /// For when something other than compaction has changed the segments.
     pub fn forget_sizes(&mut self) {
-        self.segments.iter_mut().for_each(|(_, size)| *size = 0);
+        self.segments.iter_mut().for_each(|(_, size)| *size = None);
+    }
+
+    /// The size that the last compaction gave the segment `base`, if it is known.
+    pub(crate) fn listed_size(&self, base: Offset) -> Option<u64> {
+        self.segments.binary_search_by_key(&base, |(base, _)| *base).ok().and_then(|at| self.segments[at].1)
     }
 
     pub fn note_lost(&mut self, mut offsets: Range<Offset>) {
@@ -274,7 +280,9 @@ impl GapHistory {
         let offsets =
             format!("{compacted_before} {tombstones_removed_before} {copied_before} {source_compacted_before}");
         let lost = String::from_iter(lost.iter().map(|range| format!("{} {}\n", range.start, range.end)));
-        let bases = String::from_iter(segments.iter().map(|(base, size)| format!(" {base} {size}")));
+        let bases = String::from_iter(
+            segments.iter().map(|(base, size)| format!(" {base} {}", size.map_or(-1, u64::cast_signed))),
+        );
         let (may_differ, unconfirmed) =
             (if *has_doubtful_aborts { 2 } else { u8::from(*may_differ) }, unconfirmed_from.unwrap_or(Offset(-1)));
         let state = format!("{may_differ} {held_bytes} {unconfirmed} {unaccepted_loss_before}");
@@ -305,7 +313,7 @@ impl GapHistory {
             may_differ: may_differ != 0,
             has_doubtful_aborts: may_differ == 2,
             held_bytes: held.try_into().ok()?,
-            segments: segments.chunks_exact(2).map(|pair| (Offset(pair[0]), pair[1] as u64)).collect(),
+            segments: segments.chunks_exact(2).map(|pair| (Offset(pair[0]), pair[1].try_into().ok())).collect(),
             unconfirmed_from: (unconfirmed >= 0).then_some(Offset(unconfirmed)),
             unaccepted_loss_before: Offset(loss),
             lost: lost.chunks_exact(2).map(|pair| Offset(pair[0])..Offset(pair[1])).collect(),
@@ -339,13 +347,13 @@ impl Log {
     }
 
     /// The flushed, closed segments that [`GapHistory::segments`] lacks because they came compacted from another replica.
-    pub fn unlisted_copied_segments(&self) -> Vec<(Offset, u64)> {
+    pub fn unlisted_copied_segments(&self) -> Vec<(Offset, Option<u64>)> {
         let gaps = self.gaps();
         let (listed, end) =
             (gaps.segments.last().map(|(base, _)| *base), gaps.copied_before.min(gaps.compacted_before));
         let first = self.segments.partition_point(|it| Some(it.base) <= listed);
         let closed = self.segments.iter().take(self.segments.len() - 1).skip(first);
-        closed.take_while(|it| it.base < end && it.synced).map(|it| (it.base, it.written.size.into())).collect()
+        closed.take_while(|it| it.base < end && it.synced).map(|it| (it.base, Some(it.written.size.into()))).collect()
     }
 
     /// `None` while another job changes the log's files. Otherwise the log stays in place until [`Self::end_gaps_update`].

@@ -11,6 +11,7 @@ from harness.clients import kcat
 from harness.cluster import CORELOG, dotted, wait_for
 from harness.coordinators import OFFSETS, TRANSACTIONS, TransactionalProducer, ask_leader, errors, is_stable
 from harness.logs import delete_records, replica
+from harness.loopfs import LoopFs
 from harness.observe import metric
 from harness.process import run
 from harness.tiered import health, warnings
@@ -529,3 +530,21 @@ def test_recorded_compaction_does_not_explain_the_loss_of_the_first_segment_afte
         file.unlink()
     cluster.start()
     wait_for(lambda: cluster[2].batches("t") == intact, lambda: f"the repair: {health(cluster[2])}", 30)
+
+
+@pytest.mark.loop_mount
+def test_compaction_needs_no_room_for_a_second_copy_of_its_log(make_cluster):
+    disk = LoopFs(paths.SCRATCH / f"compaction-{os.getpid()}", "ext4", 64)
+    try:
+        cluster = make_cluster(CORELOG, controllers=[CORELOG], **PROPERTIES)
+        cluster[1].log_dirs = [disk.path / "data"]
+        cluster[1].configure(metadata_log_dir=cluster[1].directory / "metadata")
+        cluster.start().create_topic("t", [[1]], **EAGER, segment_bytes=1 << 20, min_compaction_lag_ms=3_600_000, file_delete_delay_ms=3_600_000)
+        for key in range(disk.free_bytes() // 1_000_000):
+            write(cluster, "t", **{f"key{key}": "v" * 600_000, "churn": "old"})
+        configure(cluster, TOPIC, "t", min_compaction_lag_ms=0)
+        wait_for(lambda: (write(cluster, "t", churn="new"), metric(cluster[1], "corelog_cleaner_rounds_total"))[1], "a whole round", 60)
+        assert not health(cluster[1])["full_log_dirs"]
+        cluster[1].stop()
+    finally:
+        disk.remove()

@@ -16,7 +16,7 @@ from harness.coordinators import OFFSETS, TRANSACTIONS, TransactionalProducer, a
 from harness.logs import replica
 from harness.loopfs import FaultyFs, LoopFs
 from harness.observe import get, metric
-from harness.paths import SCRATCH
+from harness.paths import CORELOG as CORELOG_BINARY, SCRATCH
 from harness.process import run
 from harness.tiered import warnings
 from harness.variants import long
@@ -392,7 +392,7 @@ def test_a_broker_answers_only_the_repairs_that_are_meant_for_it(cluster):
 
 
 @pytest.mark.loop_mount
-def test_a_log_that_does_not_fit_twice_is_rebuilt_only_when_an_operator_discards_it(disk, make_cluster):
+def test_a_log_that_does_not_fit_twice_is_copied_only_when_an_operator_has_dropped_the_old_one(disk, make_cluster):
     cluster = start_with_disk(make_cluster(CORELOG, CORELOG, controllers=[CORELOG]), disk)
     segments = with_segments(cluster, "large", replicas=[1, 2])
     (disk.path / "filler").write_bytes(bytes(disk.free_bytes() - 2_500_000))
@@ -401,9 +401,12 @@ def test_a_log_that_does_not_fit_twice_is_rebuilt_only_when_an_operator_discards
     cluster[1].start()
     (warning,) = wait_for(lambda: health(cluster[1]).get("log_warnings"), "the warning", 30)
     assert (warning["partition"], warning["kind"]) == ("large-0", "repair")
-    assert "no room" in replica(cluster[1], "--rebuild", "large-0", check=False).err
-    assert all(segment.exists() for segment in segments) and not health(cluster[1])["full_log_dirs"]
-    replica(cluster[1], "--rebuild", "large-0", "--discard")
+    assert all(segment.exists() for segment in segments)
+    replica(cluster[1], "--rebuild", "large-0")
+    wait_for(lambda: "move or drop" in str(health(cluster[1])), lambda: f"the copy waits: {health(cluster[1])}", 30)
+    [stray] = (disk.path / "data").glob("large-0.*-stray")
+    assert len(list(stray.rglob("*.log"))) == len(segments) and not health(cluster[1])["full_log_dirs"]
+    run([CORELOG_BINARY, "stray-logs", "--override", f"log.dirs={disk.path / 'data'}", "--drop", stray])
     wait_for_repair(cluster, "large")
     wait_for(lambda: health(cluster[1])["status"] == "ok", lambda: f"no fault is left: {health(cluster[1])}", 30)
 
@@ -458,19 +461,7 @@ def test_an_accepted_loss_does_not_pass_for_compaction_on_a_copy_either(make_clu
     assert cluster.ask(45, 0, Topics=[{"Name": "t", "Partitions": [{"PartitionIndex": 0, "Replicas": [3, 2]}]}])["ErrorCode"] == 0
     cluster.wait_for_leader("t", 3, via=cluster[2])
     cluster.wait_for_leader("t", 3, via=cluster[3])
-    refusal = replica(cluster[2], "--rebuild", "t-0", "--discard", check=False).err
-    wait_for(lambda: "the leader lacks offset 2" in refusal + str(health(cluster[2])), lambda: f"a refusal: {refusal}", 30)
-
-
-def test_a_log_is_discarded_only_if_the_leader_has_its_records(make_cluster):
-    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG]).start()
-    overwrite(with_segments(cluster, "last-copy", replicas=[1, 2])[1], 1000, b"damage")
-    with_segments(cluster, "intact", replicas=[1, 2])
-    refusal = replica(cluster[2], "--rebuild", "last-copy-0", "--discard", check=False).err
-    wait_for(lambda: "the leader lacks offset 2" in refusal + str(health(cluster[2])), lambda: f"a refusal: {refusal}", 30)
-    replica(cluster[2], "--rebuild", "intact-0", "--discard", check=False)
-    wait_for(lambda: metric(cluster[2], "corelog_replica_rebuilds_total") == 1, "one rebuild", 30)
-    assert len(cluster[2].batches("last-copy")) == len(RECORDS)
+    assert (cluster[3].data / "t-0/corelog-gaps").read_text().splitlines()[-1] == "2 4"
 
 
 @pytest.mark.parametrize("ending", ["return", "operator", "timeout"])

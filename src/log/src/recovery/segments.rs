@@ -166,8 +166,7 @@ impl Loader<'_> {
     /// Whether a closed segment is smaller than the last compaction left it.
     fn has_shrunk(&self, base: Offset, found: &FoundSegment) -> bool {
         let UnrecoveredLog { gaps, cleaned, .. } = self.log;
-        let listed = gaps.segments.binary_search_by_key(&base, |(base, _)| *base).map_or(0, |at| gaps.segments[at].1);
-        found.size < listed && *cleaned <= Some(gaps.compacted_before)
+        gaps.listed_size(base).is_some_and(|listed| found.size < listed) && *cleaned <= Some(gaps.compacted_before)
     }
 
     /// For a gap before the next segment, after the recovery point. Apache Kafka and older releases also compact there.

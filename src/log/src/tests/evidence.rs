@@ -218,7 +218,7 @@ fn a_compacted_segment_that_is_gone_with_its_indexes_is_damage_unless_another_pr
         let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { compact: true, ..LogConfig::default() });
         let (_, loss) = restarted(dir.path(), &Wanted { config: config.into(), ..wanted(0) }, true, || {
             let (path, mut gaps) = (dir.path().join("t-0"), GapHistory::default());
-            (gaps.compacted_before, gaps.segments) = (Offset(10), vec![(Offset::ZERO, 0), (Offset(listed), 0)]);
+            (gaps.compacted_before, gaps.segments) = (Offset(10), vec![(Offset::ZERO, None), (Offset(listed), None)]);
             gaps.write(&path).unwrap();
             fs::write(dir.path().join(CLEANED), format!("0\n1\nt 0 {cleaned}\n")).unwrap();
             SEGMENT_FILES.iter().for_each(|kind| _ = fs::remove_file(kind.path(&path, Offset(5))));
@@ -423,11 +423,27 @@ fn a_compacted_segment_that_is_emptied_with_its_indexes_is_damage() {
         let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { compact: true, ..LogConfig::default() });
         let (_, loss) = restarted(dir.path(), &Wanted { config: config.into(), ..wanted(0) }, true, || {
             let (path, mut gaps) = (dir.path().join("t-0"), GapHistory::default());
-            (gaps.compacted_before, gaps.segments) = (Offset(10), vec![(Offset(5), listed_size)]);
+            (gaps.compacted_before, gaps.segments) = (Offset(10), vec![(Offset(5), Some(listed_size))]);
             gaps.write(&path).unwrap();
             SEGMENT_FILES.iter().for_each(|kind| fs::write(kind.path(&path, Offset(5)), "").unwrap());
         });
         assert_eq!(loss, expected);
+    }
+}
+
+#[test]
+fn a_repair_takes_an_empty_segment_for_a_missing_one_unless_compaction_emptied_it() {
+    for (listed_size, is_missing) in [(Some(500), true), (None, true), (Some(0), false)] {
+        let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { compact: true, ..LogConfig::default() });
+        let (log, _) = restarted(dir.path(), &Wanted { config: config.into(), ..wanted(0) }, true, || {
+            let (path, mut gaps) = (dir.path().join("t-0"), GapHistory::default());
+            (gaps.compacted_before, gaps.segments) = (Offset(10), vec![(Offset(5), listed_size)]);
+            gaps.write(&path).unwrap();
+            SEGMENT_FILES.iter().for_each(|kind| fs::write(kind.path(&path, Offset(5)), "").unwrap());
+        });
+        let mut segment = log.repair_segment(Offset(5));
+        assert!(segment.survey().unwrap());
+        assert_eq!(segment.has_bad_file, is_missing, "{listed_size:?}");
     }
 }
 

@@ -98,7 +98,10 @@ fn the_file_is_read_as_written_or_counts_as_a_difference() {
         let (mut gaps, mut offset) = (GapHistory::default(), || Offset(random.random_range(0..i64::MAX)));
         gaps.note_compaction(offset(), offset());
         gaps.note_lost(offset()..offset());
-        (gaps.held_bytes, gaps.segments) = (offset().0 as u64, vec![(offset(), 7); offset().0 as usize % 3]);
+        (gaps.held_bytes, gaps.segments) = (
+            offset().0 as u64,
+            vec![(offset(), [None, Some(0), Some(7)][offset().0 as usize % 3]); offset().0 as usize % 3],
+        );
         (gaps.source_compacted_before, gaps.may_differ) = (offset(), random.random());
         (gaps.unconfirmed_from, gaps.unaccepted_loss_before) =
             (gaps.segments.first().map(|it| it.0), gaps.compacted_before);

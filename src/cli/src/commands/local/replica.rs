@@ -3,7 +3,7 @@
 use super::{config_of_existing, failed};
 use crate::arguments::NodeArguments;
 use crate::commands::{Streams, Style, Tool, ToolError};
-use crate::control::{ACCEPT_REPLICA, DISCARD_REPLICA, DONE, REBUILD_REPLICA, STEP_TIMEOUT};
+use crate::control::{ACCEPT_REPLICA, DONE, REBUILD_REPLICA, STEP_TIMEOUT};
 use clap::{ArgGroup, Args, FromArgMatches};
 use corelog_ring::process::control;
 
@@ -25,9 +25,6 @@ struct Arguments {
     /// Copy these partitions from their leaders again. Each old log stays until its copy is in sync
     #[arg(long, value_name = "TOPIC-N", group = "action", num_args = 1..)]
     rebuild: Vec<String>,
-    /// With --rebuild: delete the old log first, on a disk that has no room for both
-    #[arg(long, conflicts_with = "accept")]
-    discard: bool,
     /// Keep these logs as they are: end their warnings, and give up records that only an absent replica may have
     #[arg(long, value_name = "TOPIC-N", group = "action", num_args = 1..)]
     accept: Vec<String>,
@@ -35,11 +32,8 @@ struct Arguments {
 
 fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     let dir = config_of_existing(&arguments.node, streams)?.metadata_log_dir;
-    let (request, outcome) = match (arguments.accept.is_empty(), arguments.discard) {
-        (false, _) => (ACCEPT_REPLICA, "Accepted"),
-        (true, false) => (REBUILD_REPLICA, "Rebuilding"),
-        (true, true) => (DISCARD_REPLICA, "Rebuilding"),
-    };
+    let (request, outcome) =
+        if arguments.accept.is_empty() { (REBUILD_REPLICA, "Rebuilding") } else { (ACCEPT_REPLICA, "Accepted") };
     for partition in arguments.rebuild.iter().chain(&arguments.accept) {
         let (answer, _) = control::request(&dir, &format!("{request} {partition}"), STEP_TIMEOUT)
             .map_err(|error| failed(format!("No running corelog answers for {}: {error}", dir.display())))?;

@@ -23,7 +23,7 @@ use corelog_log::removal::deleted::remove_after;
 use corelog_log::removal::replace::Replacement;
 use corelog_ring::process::limits;
 use corelog_ring::runtime::Disk;
-use corelog_ring::{clock, errno, runtime};
+use corelog_ring::{clock, errno, fs, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
@@ -451,17 +451,29 @@ async fn swap(partition: &Rc<Partition>, replacement: Replacement, end: Offset, 
         gaps.segments = segments_before(partition, gaps.compacted_before);
         // A crash leaves the old segments or the new one, so its size is listed only after the round.
         gaps.segments.retain(|(base, _)| place(*base).is_none_or(|at| at == 0));
-        gaps.segments.iter_mut().filter(|(base, _)| place(*base).is_some()).for_each(|(_, size)| *size = 0);
+        gaps.segments.iter_mut().filter(|(base, _)| place(*base).is_some()).for_each(|(_, size)| *size = None);
     });
     if let Err(error) = update.await {
         return partition.disk().run(move || replacement.discard()).await.and(Err(error));
     }
-    let delay = Duration::from_millis(partition.with_log(|log| log.config().file_delete_delay_ms.unsigned_abs()));
-    Ok(partition.replace_segments(replacement).await?.map(|removable| remove_after(removable, delay)).is_some())
+    let Some(removable) = partition.replace_segments(replacement).await? else { return Ok(false) };
+    remove_after(removable, delete_delay(partition).await);
+    Ok(true)
 }
 
-fn segments_before(partition: &Partition, end: Offset) -> Vec<(Offset, u64)> {
-    partition.with_log(|log| log.segment_sizes().take_while(|(base, _)| *base < end).collect())
+/// With the delay, a round needs room for a second copy of the log. So there is none on a disk that is short of that.
+async fn delete_delay(partition: &Partition) -> Duration {
+    let (dir, bytes, delay_ms) =
+        partition.with_log(|log| (log.shared_dir(), log.size_bytes(), log.config().file_delete_delay_ms));
+    let space = partition.disk().run(move || fs::free_and_total_bytes(&dir)).await;
+    let is_short = space.is_ok_and(|(free, _)| free / 2 < bytes);
+    if is_short { Duration::ZERO } else { Duration::from_millis(delay_ms.unsigned_abs()) }
+}
+
+fn segments_before(partition: &Partition, end: Offset) -> Vec<(Offset, Option<u64>)> {
+    partition.with_log(|log| {
+        log.segment_sizes().take_while(|(base, _)| *base < end).map(|(base, size)| (base, Some(size))).collect()
+    })
 }
 
 async fn checkpoint_cleaned(

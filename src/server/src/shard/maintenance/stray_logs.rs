@@ -56,6 +56,12 @@ fn id_of(log: &StrayLog) -> Option<TopicIdPartition> {
     Some(TopicIdPartition { topic_id: log.topic_id?, partition: log.partition.partition })
 }
 
+/// A log may have been set aside for a malformed `partition.metadata`.
+fn id_in(image: &MetadataImage, log: &StrayLog) -> Option<TopicIdPartition> {
+    let topic_id = log.topic_id.or_else(|| Some(image.topic_by_name(&log.partition.topic)?.id))?;
+    Some(TopicIdPartition { topic_id, partition: log.partition.partition })
+}
+
 fn is_known(image: &MetadataImage, name: &TopicPartition) -> bool {
     image.topic_by_name(&name.topic).is_some_and(|topic| topic.partition(name.partition).is_some())
 }
@@ -122,10 +128,10 @@ impl StrayLogs {
         }
     }
 
-    fn note_truncations(&self, warnings: &LogWarnings) {
+    fn note_bytes_set_aside(&self, image: &MetadataImage, warnings: &LogWarnings) {
         let state = self.state();
-        let logs = state.entries.values().map(|it| &it.log).filter(|log| log.cause == Cause::Truncation);
-        self.room.set_listed(logs.filter_map(|log| Some((id_of(log)?, log.bytes))), warnings);
+        let logs = state.entries.values().map(|it| &it.log);
+        self.room.set_listed(logs.filter_map(|log| Some((id_in(image, log)?, log.cause, log.bytes))), warnings);
     }
 
     /// A standalone node leaves the logs that its metadata lacks where they are, so that they serve again with the right metadata.
@@ -215,7 +221,7 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
             }
         }
         if wakeup.is_listed.get() {
-            strays.note_truncations(&shard.shared.log_warnings);
+            strays.note_bytes_set_aside(&shard.image(), &shard.shared.log_warnings);
         }
         runtime::sleep(INTERVAL_MIN).await;
         interval = if with_new { INTERVAL_MIN } else { INTERVAL_MAX.min(interval * 2) };
@@ -317,12 +323,10 @@ async fn evidence(
     shard: &Rc<Shard>,
     Entry { log: stray, compared, is_topic_deleted }: &Entry,
 ) -> Option<StrayEvidence> {
-    // A log may have been set aside for a malformed `partition.metadata`.
-    let topic_id = stray.topic_id.or_else(|| Some(shard.image().topic_by_name(&stray.partition.topic)?.id))?;
+    let (image, strays) = (shard.image(), &shard.shared.stray_logs);
+    let id @ TopicIdPartition { topic_id, .. } = id_in(&image, stray)?;
     let mut evidence =
         StrayEvidence { deleted_topic: is_topic_deleted.then_some(topic_id), ..StrayEvidence::default() };
-    let image = shard.image();
-    let (id, strays) = (TopicIdPartition { topic_id, partition: stray.partition.partition }, &shard.shared.stray_logs);
     evidence.must_make_room = (is_full(shard, &stray.path) || strays.room.is_paused(&id))
         && image.topic_by_id(&topic_id).is_some_and(|it| shard.topic_config(&image, &it.name).unclean_leader_election)
         && lacks_room(stray.path.clone()).await;

@@ -214,7 +214,8 @@ impl Repairer {
         }
     }
 
-    /// Compaction and uploads wait for the repair. True once that has made the logs of a disk grow by more than it has left.
+    /// Compaction and uploads wait for the repair. True once that has made the logs of a disk grow by more than it has left
+    /// beside the segment that a compaction writes.
     async fn threatens_disk(&self) -> Result<bool, Obstacle> {
         let partition = self.partition()?;
         let growth = partition.with_log(|log| log.size_bytes()).saturating_sub(self.initial_bytes);
@@ -223,7 +224,8 @@ impl Repairer {
         let Some(dir) = dir.filter(|_| growth >= THREATENING_GROWTH_MIN) else { return Ok(false) };
         let number = self.shard.shared.log_dirs.number_of_partition(&self.name);
         let growth = growth + self.shard.shared.replica_faults.note_growth(&self.id, number, growth);
-        Ok(Disk::of(&dir).run(move || fs::free_and_total_bytes(&dir)).await.is_ok_and(|(free, _)| free < growth))
+        let needed = growth + partition.with_log(|log| log.size_bytes().min(log.config().segment_bytes.into()));
+        Ok(Disk::of(&dir).run(move || fs::free_and_total_bytes(&dir)).await.is_ok_and(|(free, _)| free < needed))
     }
 
     fn is_loss_accepted(&self) -> bool {

@@ -5,21 +5,13 @@ use super::faults::{clear_fault, set_fault};
 use crate::shard::Shard;
 use crate::shard::maintenance::tombstones::report_difference;
 use crate::shard::replicas::WarningKind;
-use crate::shard::replication::repair_fetch::{Answer, ask, fetch};
-use corelog_base::local::oneshot;
-use corelog_base::{BrokerId, ErrorCode, Offset, TopicIdPartition, TopicPartition};
-use corelog_cluster::peer::before;
-use corelog_cluster::replication::{ReplicaFault, reported_compaction};
-use corelog_log::recovery::repair::intact_offsets;
+use crate::shard::replication::repair_fetch::{Answer, ask};
+use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition};
+use corelog_cluster::replication::ReplicaFault;
 use corelog_metadata::features::METADATA_VERSION_DIRECTORIES;
-use corelog_protocol::Records;
-use corelog_ring::{clock, runtime};
+use corelog_ring::runtime;
 use std::io;
 use std::rc::Rc;
-use std::time::Duration;
-
-/// The control socket serves one request at a time, so a longer comparison goes on in the background.
-const COMPARISON_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaOrder {
@@ -27,8 +19,6 @@ pub enum ReplicaOrder {
     Accept,
     /// Copy the leader's log, and keep the old one until then.
     Rebuild,
-    /// Delete the log, and copy the leader's.
-    DiscardAndRebuild,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -43,18 +33,8 @@ pub enum OrderError {
     NoOtherLeader,
     #[error("the leader does not answer, or its log is damaged")]
     UnusableLeader,
-    #[error("the leader has the warning may_differ, so --discard could delete the only copy of records")]
-    DifferingLeader,
-    #[error("the leader lacks offset {0}, which this replica has, so --discard could delete its only copy")]
-    IncompleteLeader(Offset),
-    #[error(
-        "the log is still being compared with the leader's, and will be discarded afterwards; /health shows the outcome"
-    )]
-    StillComparing,
     #[error("a rebuild needs metadata.version 3.7-IV2 or later")]
     OldMetadataVersion,
-    #[error("the disk has no room for a second copy of the log; --discard deletes the old one first")]
-    NoRoom,
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -93,15 +73,7 @@ async fn perform_on_owner(
                 Answer::Records { is_healthy: false, compaction: Some(_), .. } => {
                     return Err(OrderError::UnusableLeader);
                 }
-                Answer::Records { compaction: Some(leader), .. }
-                    if leader.may_differ && order == ReplicaOrder::DiscardAndRebuild =>
-                {
-                    return Err(OrderError::DifferingLeader);
-                }
-                Answer::Records { .. } | Answer::Refused if order == ReplicaOrder::DiscardAndRebuild => {
-                    return discard(owner, id, name, registration.leader).await;
-                }
-                Answer::Records { .. } | Answer::Refused => rebuild(&owner, id, &name, order).await?,
+                Answer::Records { .. } | Answer::Refused => rebuild(&owner, id, &name)?,
             },
         }
         owner.shared.replica_faults.set_order(&id, order);
@@ -141,90 +113,9 @@ async fn accept(shard: &Shard, id: TopicIdPartition) -> Result<(), OrderError> {
     Ok(())
 }
 
-async fn rebuild(
-    shard: &Shard,
-    id: TopicIdPartition,
-    name: &TopicPartition,
-    order: ReplicaOrder,
-) -> Result<(), OrderError> {
-    let (dirs, rebuilt) = (shard.shared.log_dirs.clone(), name.clone());
-    if order == ReplicaOrder::Rebuild && !dirs.disk_of(name).run(move || dirs.has_room_to_rebuild(&rebuilt)).await? {
-        return Err(OrderError::NoRoom);
-    }
+fn rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) -> Result<(), OrderError> {
     if shard.partition(&id).is_some() {
         set_fault(shard, id, name, ReplicaFault::NeedsRebuild, "an operator has ordered a rebuild");
     }
     shard.shared.replica_faults.get(&id).map(drop).ok_or(OrderError::NotOpen)
-}
-
-/// Orders the deletion once the leader has shown the log's records. The replica goes on meanwhile.
-async fn discard(
-    shard: Rc<Shard>,
-    id: TopicIdPartition,
-    name: TopicPartition,
-    leader: BrokerId,
-) -> Result<(), OrderError> {
-    let (sender, outcome) = oneshot();
-    runtime::spawn_background(async move {
-        let order = ReplicaOrder::DiscardAndRebuild;
-        let ordered = async {
-            compare_with_leader(&shard, id, leader).await?;
-            rebuild(&shard, id, &name, order).await.map(|()| shard.shared.replica_faults.set_order(&id, order))
-        };
-        match ordered.await {
-            Err(error) if sender.is_abandoned() && shard.borrow_image().partition(&id).is_some() => {
-                let cause = format!("the log was not discarded: {error}");
-                shard.shared.log_warnings.set(WarningKind::Repair, id, &name, &cause);
-                tracing::error!(topic = %name.topic, partition = %name, "{cause}");
-            }
-            result => sender.send(result),
-        }
-    })
-    .detach();
-    let outcome = before(clock::mono().plus(COMPARISON_WAIT), outcome).await.ok_or(OrderError::StillComparing)?;
-    outcome.unwrap_or(Err(OrderError::NotOpen))
-}
-
-/// Reads the leader's batches for the committed offsets of an open log. A leader may not know of its own damage.
-async fn compare_with_leader(shard: &Shard, id: TopicIdPartition, leader: BrokerId) -> Result<(), OrderError> {
-    let Some((own, mut next, end)) =
-        shard.partition(&id).map(|it| (Rc::downgrade(&it), it.local_start_offset(), it.high_watermark()))
-    else {
-        return Ok(());
-    };
-    // A Java leader names its log start offset only beside records.
-    next = next.max(fetch(shard, leader, id, end.plus(-1)).await.map_or(next, |it| Offset(it.log_start_offset)));
-    while next < end {
-        let data = fetch(shard, leader, id, next).await;
-        let leads = shard.borrow_image().partition(&id).is_some_and(|it| it.leader == leader);
-        let (data, own) =
-            (data.filter(|_| leads).ok_or(OrderError::UnusableLeader)?, own.upgrade().ok_or(OrderError::NotOpen)?);
-        let assumed = if own.with_log(|log| log.config().compact) { end } else { Offset::ZERO };
-        let removed_before =
-            reported_compaction(&data).map_or(assumed, |it| it.started_before).max(Offset(data.log_start_offset));
-        let batches = match (ErrorCode::from_wire(data.error_code), &data.records) {
-            (ErrorCode::None, Some(Records::Bytes(records))) => Vec::from_iter(intact_offsets(records)),
-            (ErrorCode::OffsetOutOfRange, _) => Vec::from_iter(Some(end..end)),
-            // A leader says the same of segments that it has lost before their upload.
-            (ErrorCode::OffsetMovedToTieredStorage, _) => {
-                let uploaded = own.with_log(|log| log.tiered_offsets()).filter(|it| it.end > next);
-                Vec::from_iter(Some(next..uploaded.ok_or(OrderError::IncompleteLeader(next))?.end))
-            }
-            // The operator's order is the only way out under such a leader.
-            (ErrorCode::TopicAuthorizationFailed, _) => return Ok(()),
-            _ => Vec::new(),
-        };
-        batches.first().filter(|first| first.end > next).ok_or(OrderError::UnusableLeader)?;
-        for batch in batches {
-            let gap = next.max(removed_before).max(own.local_start_offset())..batch.start.min(end);
-            if !gap.is_empty()
-                && let (records, _) = own.read_intact(gap.start).await.map_err(|_| OrderError::NotOpen)?
-                && let Some(kept) = intact_offsets(&records).next().filter(|kept| kept.start < gap.end)
-            {
-                return Err(OrderError::IncompleteLeader(kept.start.max(gap.start)));
-            }
-            next = next.max(batch.end);
-        }
-    }
-    Ok(())
 }

@@ -129,7 +129,7 @@ async fn close(shard: &Rc<Shard>, partition: Rc<Partition>) {
 /// Whether the log may be set aside now. Tells the operator if it takes an order.
 async fn may_rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) -> bool {
     const NO_ROOM: &str = "the disk has no room to rebuild the replica beside its old log; free some, or run \
-                           `corelog replica --rebuild` with --discard";
+                           `corelog replica --rebuild` and drop the stray log";
     const NEEDS_ORDER: &str = "the replica is offline, and a compacted one is not replaced unasked; run \
                                `corelog replica --rebuild`";
     let refuse = |cause: &str| {
@@ -141,13 +141,13 @@ async fn may_rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition)
     let (faults, dirs, rebuilt) = (&shard.shared.replica_faults, shard.shared.log_dirs.clone(), name.clone());
     let is_compacted = || shard.log_config(&shard.topic_config(&shard.image(), &name.topic)).compact;
     match faults.order(&id).filter(|order| *order != ReplicaOrder::Accept) {
-        Some(ReplicaOrder::DiscardAndRebuild) => return true,
-        _ if dirs.of_partition(name).is_some_and(|dir| dir.health().is_full()) => return false,
+        Some(_) => return true,
+        None if dirs.of_partition(name).is_some_and(|dir| dir.health().is_full()) => return false,
         None if faults.get(&id) == Some(ReplicaFault::Closed) && (is_compacted() || !is_dispensable(shard, &id)) => {
             return false;
         }
         None if is_compacted() => return refuse(NEEDS_ORDER),
-        _ => {}
+        None => {}
     }
     let has_room = dirs.disk_of(name).run(move || dirs.has_room_to_rebuild(&rebuilt)).await;
     has_room.is_ok_and(|has_room| has_room || refuse(NO_ROOM))
@@ -155,7 +155,6 @@ async fn may_rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition)
 
 async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition) -> bool {
     let (faults, (partition, lease)) = (&shard.shared.replica_faults, take_offline(shard, id));
-    let order = faults.order(&id);
     lease.granted().await;
     if let Some(partition) = partition {
         faults.advance(&id, ReplicaFault::NeedsRebuild);
@@ -165,19 +164,15 @@ async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition)
     let set_aside = move || {
         // On a disk that fails as a whole the log may be intact, and no new one could be written.
         dirs.of_partition(&discarded).map_or(Ok(()), |dir| fs::sync_dir(dir.path()))?;
+        let has_room = dirs.has_room_to_rebuild(&discarded).unwrap_or(true);
         let path = dirs.discard(id, &discarded)?;
-        if let Some(path) = path.clone().filter(|_| order == Some(ReplicaOrder::DiscardAndRebuild)) {
-            StrayLog::at(path, discarded)?.delete_as_ordered()?;
-        }
-        std::io::Result::Ok(path)
+        let bytes = path.clone().and_then(|path| StrayLog::at(path, discarded).ok()).map_or(0, |stray| stray.bytes);
+        std::io::Result::Ok((path, bytes, has_room))
     };
     match shard.shared.log_dirs.disk_of(name).run(set_aside).await {
-        Ok(None) => true,
-        Ok(Some(_)) if order == Some(ReplicaOrder::DiscardAndRebuild) => {
-            faults.note_rebuild(&id);
-            true
-        }
-        Ok(Some(path)) => {
+        Ok((None, ..)) => true,
+        Ok((Some(path), bytes, has_room)) => {
+            shard.shared.stray_logs.room.add_rebuilt(id, bytes, has_room);
             tracing::warn!(
                 topic = %name.topic, partition = %name,
                 "rebuilding the replica from its leader; the old log is kept as {} until the new one has all its records",
