@@ -158,6 +158,7 @@ impl Context {
         }
         let (index, now, mut counts) = (reason as usize, clock::turn_began(), self.counts());
         counts.dropped[index] += count;
+        tracing::debug!(reason = DropReason::ALL[index].1, dropped_messages = count, "dropping MQTT messages");
         if now >= self.next_drop_line[index].get() {
             self.next_drop_line[index].set(now.plus(DROP_LINE_INTERVAL));
             tracing::info!(reason = DropReason::ALL[index].1, total = counts.dropped[index], "dropped MQTT messages");

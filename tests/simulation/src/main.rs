@@ -39,7 +39,9 @@ use corelog::ring::sim;
 use nix::sys::resource::{Resource, setrlimit};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::prelude::*;
 
 /// Ends a seed in which a task spins.
 const CPU_SECONDS_MAX: u64 = 60;
@@ -77,11 +79,12 @@ fn main() -> ExitCode {
     HASH_SEED.store(seed, Ordering::Relaxed);
     let cpu_seconds_max = if arguments.counts { COUNTS_CPU_SECONDS_MAX } else { CPU_SECONDS_MAX };
     let _ = setrlimit(Resource::RLIMIT_CPU, cpu_seconds_max, cpu_seconds_max);
-    if let Some(level) = arguments.log {
+    let log = arguments.log.map(|level| {
         let prefix: fn(&mut Writer<'_>) -> std::fmt::Result =
             |line| write!(line, "{:8.4} {:11}", sim::elapsed().as_secs_f64(), sim::Machine::current().address());
-        tracing_subscriber::fmt().with_max_level(level).with_target(false).with_timer(prefix).init();
-    }
+        tracing_subscriber::fmt::layer().with_target(false).with_timer(prefix).with_filter(LevelFilter::from(level))
+    });
+    tracing_subscriber::registry().with(log).with(workload::mqtt::drops::layer()).init();
     // A violated invariant is a panic, like an assertion in a broker. Exiting avoids a core dump.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -1,6 +1,7 @@
 //! What MQTT promises for each QoS, for order, for wills and for retained messages.
 
 use super::device::{Device, OFFLINE, ONLINE, Role};
+use super::drops::dropped;
 use super::wire::Payload;
 use super::{Fleet, JOBS, MEMBER, PARTITIONS, READER, TOPIC, TRANSACTION_RECORDS};
 use crate::cluster::Cluster;
@@ -127,6 +128,11 @@ pub fn retained_messages(fleet: &Fleet, log: &Log) -> Result<BTreeMap<String, Pa
 }
 
 pub fn check_history(fleet: &Fleet, log: &Log) {
+    // Every message has arrived, so a drop for one of these reasons would be a false count.
+    for reason in ["publish_denied", "expired", "too_large", "invalid_record", "retention", "truncated"] {
+        assert_eq!(dropped(reason), 0, "messages were dropped as {reason}");
+    }
+    let mut missing_wills = Vec::new();
     for (device, qos) in publishers(fleet) {
         let [data, mut status] =
             ["data", "status"].map(|kind| log.get(&device.topic(kind)).cloned().unwrap_or_default());
@@ -138,14 +144,15 @@ pub fn check_history(fleet: &Fleet, log: &Log) {
             && status.is_sorted_by_key(|it| (it.connection, it.number == OFFLINE));
         assert!(is_fenced, "an ended connection of {} has written: {data:?} {status:?}", device.name);
         let latest = status.last().map_or(0, |it| it.connection);
-        for &connection in accepted.iter().filter(|it| **it < latest) {
-            assert!(
-                status.contains(&Payload { number: OFFLINE, connection }),
-                "no will for connection {connection} of {}",
-                device.name
-            );
-        }
+        let lacks_will =
+            |&&connection: &&u32| connection < latest && !status.contains(&Payload { number: OFFLINE, connection });
+        missing_wills.extend(accepted.iter().filter(lacks_will).map(|connection| (&device.name, *connection)));
     }
+    let obsolete = dropped("will_obsolete");
+    assert!(
+        missing_wills.len() as u64 <= obsolete,
+        "{missing_wills:?} have no will; {obsolete} were counted as dropped"
+    );
     for (topic, qos, outcomes) in promises(fleet) {
         for audience in audiences(fleet) {
             let (mut got, what) = (received(&audience, &topic), format!("{topic} at {}", audience[0].name));

@@ -3,6 +3,7 @@
 pub mod access;
 mod checks;
 mod device;
+pub mod drops;
 mod wire;
 
 use super::client::Client;
