@@ -107,7 +107,7 @@ impl File {
     /// Whether a range of at most a chunk can be sent from the page cache without touching the disk.
     pub(crate) fn is_hot(&self, pos: u64, len: usize) -> bool {
         let last = pos + len.saturating_sub(1) as u64;
-        !self.is_known_cold(pos) && !self.cold_chunks().contains(last) && self.is_up_to_date(pos, len)
+        !self.is_known_cold(pos) && !self.cold_chunks().contains(last) && self.is_resident(pos, len)
     }
 
     /// Whether `pos` lies in a chunk that was found not to be cached. Only the first call asks the kernel.

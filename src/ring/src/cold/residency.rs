@@ -2,7 +2,6 @@
 //! some seccomp filters it is missing, and on overlayfs it sees nothing, as the pages belong to the file below. There
 //! `mincore` of a mapping tells. Which of them is right is found out once for each device.
 
-use crate::errno;
 use crate::file::File;
 use crate::process::limits::page_bytes;
 use std::ptr::null_mut;
@@ -62,26 +61,16 @@ impl File {
         self.resident_pages(pos, len).is_none_or(|pages| pages >= pages_of(pos, len))
     }
 
-    /// Whether the range can be read without waiting for the disk. `cachestat` also counts pages that another reader, such as a
-    /// backup, is still waiting for.
-    pub(crate) fn is_up_to_date(&self, pos: u64, len: usize) -> bool {
-        let has_both_ends = || self.has_byte(pos) && self.has_byte(pos + len.saturating_sub(1) as u64);
-        match self.device().residency.get() {
-            Residency::Cachestat => self.page_counts(pos, len).is_none_or(|PageCounts { cached, written }| {
-                cached >= pages_of(pos, len) && (written >= cached || has_both_ends())
-            }),
-            Residency::Unknown => self.is_resident(pos, len) && has_both_ends(),
-            Residency::Mincore | Residency::Untold => self.is_resident(pos, len),
-        }
-    }
-
-    /// True also where the file system cannot tell.
-    fn has_byte(&self, pos: u64) -> bool {
-        let mut byte = 0_u8;
-        let iovec = libc::iovec { iov_base: (&raw mut byte).cast(), iov_len: 1 };
-        // SAFETY: the one vector describes `byte`.
-        let read = unsafe { libc::preadv2(self.fd(), &raw const iovec, 1, pos as i64, libc::RWF_NOWAIT) };
-        !errno::of_call(read).is_err_and(|error| error.raw_os_error() == Some(libc::EAGAIN))
+    /// Whether a read of the range has to run on the disk's threads, because the disk is isolated and the read may reach it.
+    ///
+    /// Only pages that are not yet written back are safe. Any other may still be on its way for another reader, or start a
+    /// read-ahead, which sleeps while the device's queue is full, even with `RWF_NOWAIT`. Without `cachestat` that is unknown.
+    pub(crate) fn needs_worker_to_read(&self, pos: u64, len: usize) -> bool {
+        self.device().is_isolated()
+            && self.page_counts(pos, len).is_some_and(|counts| match counts.cached {
+                0 => self.device().residency.get() != Residency::Mincore,
+                _ => counts.written < pages_of(pos, len),
+            })
     }
 
     /// How many pages of the range are in the page cache; `None` where the kernel cannot tell.

@@ -123,6 +123,9 @@ impl File {
         len: usize,
         cold: ColdBytes,
     ) -> io::Result<usize> {
+        if self.needs_worker_to_read(pos, len) {
+            return Ok(0);
+        }
         // A try that finds nothing has the kernel begin to read: what then comes shall not stay either.
         let uncached = cold == ColdBytes::PassThrough && self.0.device.uncached_reads();
         self.plain_read(buffer, pos, len, libc::RWF_NOWAIT | if uncached { RWF_DONTCACHE } else { 0 })

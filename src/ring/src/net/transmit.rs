@@ -72,9 +72,11 @@ impl Seen {
         let now = clock::mono();
         if position >= self.until || now.since(self.at) > SEEN_FOR {
             let chunk = left.min(CHUNK_BYTES as u64);
-            if !file.is_hot(position, chunk as usize) && !Box::pin(file.warm(position)).await {
-                return None;
-            }
+            let is_ready = match file.is_hot(position, chunk as usize) {
+                true => !file.device().is_isolated() || Box::pin(file.prepare_to_send(position, chunk as usize)).await,
+                false => Box::pin(file.warm(position)).await,
+            };
+            is_ready.then_some(())?;
             *self = Self { until: position + chunk, at: now };
         }
         Some(left.min(self.until - position) as usize)
