@@ -202,9 +202,13 @@ impl GapHistory {
         self.lost.iter_mut().for_each(|lost| lost.end = lost.end.min(end));
     }
 
-    /// For when something other than compaction has changed the segments.
-    pub fn forget_sizes(&mut self) {
-        self.segments.iter_mut().for_each(|(_, size)| *size = None);
+    /// Takes the present sizes of `log`, after something other than compaction has changed its segments.
+    pub fn update_sizes(&mut self, log: &Log) {
+        for (base, size) in &mut self.segments {
+            let segment = Some(&log.segments[log.segment_index(*base)]).filter(|it| it.base == *base);
+            // An empty segment that compaction did not leave stands for a lost one.
+            *size = segment.map(|it| u64::from(it.written.size)).filter(|now| *now > 0 || *size == Some(0));
+        }
     }
 
     /// The size that the last compaction gave the segment `base`, if it is known.

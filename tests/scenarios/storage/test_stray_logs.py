@@ -164,7 +164,8 @@ def test_a_replica_catches_up_although_its_disk_has_no_room_beside_the_stray_log
 
 
 @pytest.mark.loop_mount
-def test_a_follower_waits_rather_than_fill_the_disk_beside_its_truncated_records(make_disk, make_cluster):
+@pytest.mark.parametrize("remedy", ["drop", "delete-records"])
+def test_a_follower_waits_rather_than_fill_the_disk_beside_its_truncated_records(make_disk, make_cluster, remedy):
     cluster = make_cluster(NODE, NODE, controllers=[NODE], replica_fetch_max_bytes=100_000)
     cluster[1].log_dirs = [(data := make_disk(64).path / "data")]
     cluster[1].configure(metadata_log_dir=cluster[1].directory / "metadata")
@@ -182,9 +183,13 @@ def test_a_follower_waits_rather_than_fill_the_disk_beside_its_truncated_records
     cluster[1].start()
     wait_for(lambda: warnings(cluster[1]) == [("t-0", "repair")], lambda: f"the follower waits: {health(cluster[1])}", 60)
     assert cluster.produce("single", [bytes(100_000)]) == 0 and not health(cluster[1])["full_log_dirs"]
-    stray_logs(cluster[1], "--drop", *data.glob("*-stray"))
+    if remedy == "drop":
+        stray_logs(cluster[1], "--drop", *data.glob("*-stray"))
+    else:
+        cluster.ask(21, 2, cluster[2], Topics=[{"Name": "t", "Partitions": [{"PartitionIndex": 0, "Offset": -1}]}], TimeoutMs=1)
+        wait_for(lambda: not list(data.glob("*-stray")), "the stray log is deleted", 90)
     cluster.wait_for_isr("t")
-    assert not warnings(cluster[1])
+    wait_for(lambda: not warnings(cluster[1]), "the warning ends", 30)
 
 
 @pytest.mark.loop_mount

@@ -9,6 +9,7 @@ use crate::format::files::{
 };
 use crate::recovery::found::{Found, FoundSegment, next_offset_of};
 use crate::recovery::recover::UnrecoveredLog;
+use crate::recovery::repair::reserve_bytes;
 use crate::removal::disk;
 use crate::removal::stray::{Cause, StrayLog, set_aside_log};
 use corelog_base::{Offset, TopicIdPartition, TopicPartition, Uuid};
@@ -240,7 +241,9 @@ impl LogDirs {
         let rebuilds = StrayLog::list(dir.path())?.into_iter().filter(|stray| stray.cause == Cause::Rebuild);
         let bytes = |name: &TopicPartition| disk::log_bytes(&log_path(dir, name)).unwrap_or(0);
         let pending: u64 = rebuilds.map(|stray| stray.bytes.saturating_sub(bytes(&stray.partition))).sum();
-        Ok(bytes(name) + pending <= fs::free_and_total_bytes(dir.path())?.0 / 4 * 3)
+        let (own, (free, total)) = (bytes(name), fs::free_and_total_bytes(dir.path())?);
+        // With less room left, the follower would pause.
+        Ok(own + pending + reserve_bytes(total).min(own) <= free)
     }
 
     /// Renames a closed log to `-stray`, so that the next open creates an empty one. Returns the new path. Blocking.

@@ -117,6 +117,13 @@ impl Compared {
     /// For a stray log that cannot be read.
     pub const UNREADABLE: Self = Self { shared_end: Offset::ZERO, needed_until: Some(Offset(i64::MAX)) };
 
+    /// `Some` if the stray log is intact and ends at `offset` or before.
+    pub fn if_before(stray: &Path, offset: Offset) -> io::Result<Option<Self>> {
+        let mut batches = LogBatches::open(stray)?;
+        let is_before = batches.next_from(offset)?.is_none() && batches.damaged_at.is_empty();
+        Ok(is_before.then_some(Self { shared_end: Offset::ZERO, needed_until: Some(offset) }))
+    }
+
     pub fn shared_end(&self) -> Offset {
         self.shared_end
     }

@@ -4,7 +4,7 @@ use super::comparison::Compared;
 use super::{Cause, Reason};
 use corelog_base::{Offset, Uuid};
 
-/// The partition's replica on this broker, which is in sync and has no fault.
+/// The partition's replica on this broker, which is in sync and has no fault. Of any other, only the log start offset counts.
 #[derive(Clone, Copy, Debug)]
 pub struct HealthyReplica {
     pub log_start: Offset,

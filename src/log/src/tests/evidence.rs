@@ -444,6 +444,11 @@ fn a_repair_takes_an_empty_segment_for_a_missing_one_unless_compaction_emptied_i
         let mut segment = log.repair_segment(Offset(5));
         assert!(segment.survey().unwrap());
         assert_eq!(segment.has_bad_file, is_missing, "{listed_size:?}");
+        let mut gaps = log.gaps().clone();
+        gaps.segments.insert(0, (Offset::ZERO, None));
+        gaps.update_sizes(&log);
+        let first_size = log.segment_sizes().next().map(|(_, size)| size);
+        assert_eq!(gaps.segments, [(Offset::ZERO, first_size), (Offset(5), (!is_missing).then_some(0))]);
     }
 }
 

@@ -131,7 +131,8 @@ impl StrayLogs {
     fn note_bytes_set_aside(&self, image: &MetadataImage, warnings: &LogWarnings) {
         let state = self.state();
         let logs = state.entries.values().map(|it| &it.log);
-        self.room.set_listed(logs.filter_map(|log| Some((id_in(image, log)?, log.cause, log.bytes))), warnings);
+        let logs = logs.filter(|log| matches!(log.cause, Cause::Truncation | Cause::Rebuild));
+        self.room.set_listed(logs.filter_map(|log| Some((id_in(image, log)?, log.bytes))), warnings);
     }
 
     /// A standalone node leaves the logs that its metadata lacks where they are, so that they serve again with the right metadata.
@@ -335,6 +336,15 @@ async fn evidence(
     }
     // An inherited log start offset is no evidence that its records may go.
     if stray.cause == Cause::Truncation && recovery::is_held(&image) {
+        return Some(evidence);
+    }
+    // It does not get in sync while the stray log takes its room.
+    if strays.room.is_paused(&id) {
+        let start = move |owner: Rc<Shard>| async move { owner.partition(&id).map(|it| it.start_offset()) };
+        let (log_start, files) = (shard.call(shard.placement.owner_of(&id), start).await.ok()??, stray.files.clone());
+        let compared = Disk::of(&stray.files).run_in_background(move || Compared::if_before(&files, log_start));
+        evidence.compared = compared.await.ok()?;
+        evidence.replica = Some(HealthyReplica { log_start, safe_end: Offset::ZERO });
         return Some(evidence);
     }
     let mut log = healthy_log(shard, id, Offset::ZERO).await.filter(|it| it.is_in_sync)?;

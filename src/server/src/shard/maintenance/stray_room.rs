@@ -6,38 +6,31 @@
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::replicas::{LogWarnings, WarningKind};
-use corelog_base::TopicIdPartition;
+use crate::shard::replication::repair_fetch;
+use corelog_base::{ErrorCode, Instant, Offset, TopicIdPartition};
 use corelog_log::recovery::repair::reserve_bytes;
-use corelog_log::removal::Cause;
-use corelog_ring::fs;
+use corelog_ring::{fs, runtime};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 const CAUSE: &str = "the replica stays out of sync, because its disk has no room beside the records that an unclean election \
                      or a rebuild has set aside; move or drop them with `corelog stray-logs`";
+const LOG_START_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 struct SetAside {
-    truncated_bytes: u64,
-    /// Of the old log of a rebuild. The copy is expected to take as many.
-    rebuilt_bytes: u64,
+    bytes: u64,
     /// As of the last measurement.
     lacks_room: bool,
     is_measuring: bool,
     is_paused: bool,
-}
-
-impl SetAside {
-    fn is_empty(&self) -> bool {
-        self.truncated_bytes == 0 && self.rebuilt_bytes == 0
-    }
-
-    fn lacks_room_on(&self, (free, total): (u64, u64), log_bytes: u64) -> bool {
-        let reserve = reserve_bytes(total);
-        free < reserve.min(self.truncated_bytes)
-            || free + log_bytes < self.rebuilt_bytes + reserve.min(self.rebuilt_bytes / 4)
-    }
+    /// When the leader was last asked for its log start offset.
+    asked_at: Option<Instant>,
+    /// The leader has deleted records that this log still has. The next fetch tells the log so.
+    is_start_outdated: bool,
 }
 
 /// Shared by all cores.
@@ -53,41 +46,22 @@ impl StrayRoom {
         self.set_aside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A truncation has set so many bytes aside. The follower may fill the disk before they are listed.
+    /// So many bytes were set aside. The follower may fill the disk before they are listed.
     pub(in crate::shard) fn add(&self, id: TopicIdPartition, bytes: u64) {
         let mut set_aside = self.set_aside();
-        set_aside.entry(id).or_default().truncated_bytes += bytes;
+        set_aside.entry(id).or_default().bytes += bytes;
         self.has_any.store(true, Ordering::Relaxed);
     }
 
-    /// The same for the old log of a rebuild.
-    pub(in crate::shard) fn add_rebuilt(&self, id: TopicIdPartition, bytes: u64, has_room: bool) {
+    /// Takes the bytes of all listed stray logs of truncations and rebuilds. The pause of any other replica ends.
+    pub(super) fn set_listed(&self, listed: impl Iterator<Item = (TopicIdPartition, u64)>, warnings: &LogWarnings) {
         let mut set_aside = self.set_aside();
-        let entry = set_aside.entry(id).or_default();
-        (entry.rebuilt_bytes, entry.lacks_room) = (bytes, !has_room);
-        self.has_any.store(true, Ordering::Relaxed);
-    }
-
-    /// Takes the causes and bytes of all listed stray logs. The pause of any other replica ends.
-    pub(super) fn set_listed(
-        &self,
-        listed: impl Iterator<Item = (TopicIdPartition, Cause, u64)>,
-        warnings: &LogWarnings,
-    ) {
-        let mut set_aside = self.set_aside();
-        set_aside.values_mut().for_each(|it| (it.truncated_bytes, it.rebuilt_bytes) = (0, 0));
-        for (id, cause, bytes) in listed.filter(|(_, cause, _)| matches!(cause, Cause::Truncation | Cause::Rebuild)) {
-            let entry = set_aside.entry(id).or_default();
-            if cause == Cause::Truncation {
-                entry.truncated_bytes += bytes;
-            } else {
-                entry.rebuilt_bytes = entry.rebuilt_bytes.max(bytes);
-            }
-        }
-        for (id, _) in set_aside.iter().filter(|(_, it)| it.is_empty() && it.is_paused) {
+        set_aside.values_mut().for_each(|it| it.bytes = 0);
+        listed.for_each(|(id, bytes)| set_aside.entry(id).or_default().bytes += bytes);
+        for (id, _) in set_aside.iter().filter(|(_, it)| it.bytes == 0 && it.is_paused) {
             warnings.clear(WarningKind::Repair, id);
         }
-        set_aside.retain(|_, it| !it.is_empty());
+        set_aside.retain(|_, it| it.bytes > 0);
         self.has_any.store(!set_aside.is_empty(), Ordering::Relaxed);
     }
 
@@ -97,7 +71,7 @@ impl StrayRoom {
 }
 
 /// Whether a follower that is behind has to skip this fetch. Each call measures the free bytes for the next one.
-pub(in crate::shard) fn must_pause(shard: &Shard, partition: &Partition) -> bool {
+pub(in crate::shard) fn must_pause(shard: &Rc<Shard>, partition: &Partition) -> bool {
     let (id, name, room) = (partition.id, &partition.name, &shard.shared.stray_logs.room);
     let mut set_aside = room.has_any.load(Ordering::Relaxed).then(|| room.set_aside());
     let Some(it) = set_aside.as_mut().and_then(|all| all.get_mut(&id)) else { return false };
@@ -109,32 +83,41 @@ pub(in crate::shard) fn must_pause(shard: &Shard, partition: &Partition) -> bool
     } else if was_paused && !lacks_room {
         shard.shared.log_warnings.clear(WarningKind::Repair, &id);
     }
+    let (fetches_once, now) = (std::mem::take(&mut it.is_start_outdated), shard.now().mono);
+    if lacks_room && !fetches_once && it.asked_at.is_none_or(|at| now.since(at) >= LOG_START_INTERVAL) {
+        it.asked_at = Some(now);
+        runtime::spawn_background(check_log_start(shard.clone(), id, partition.start_offset())).detach();
+    }
     drop(set_aside);
     if !was_measuring {
-        let (shared, (dir, log_bytes)) =
-            (shard.shared.clone(), partition.with_log(|log| (log.shared_dir(), log.size_bytes())));
+        let (shared, dir) = (shard.shared.clone(), partition.with_log(|log| log.shared_dir()));
         drop(partition.disk().run_lookup(move || {
             let space = fs::free_and_total_bytes(&dir);
             if let Some(it) = shared.stray_logs.room.set_aside().get_mut(&id) {
-                it.lacks_room = space.is_ok_and(|space| it.lacks_room_on(space, log_bytes));
+                it.lacks_room = space.is_ok_and(|(free, total)| free < reserve_bytes(total).min(it.bytes));
                 it.is_measuring = false;
             }
         }));
     }
-    lacks_room
+    lacks_room && !fetches_once
+}
+
+/// Retention and DeleteRecords make room, but reach a follower only with a fetch.
+async fn check_log_start(shard: Rc<Shard>, id: TopicIdPartition, start: Offset) {
+    let Some(leader) = shard.with_image(|image| image.partition(&id).map(|it| it.leader)) else { return };
+    // A Java leader names its log start offset only beside records.
+    let is_outdated = repair_fetch::fetch(&shard, leader, id, start)
+        .await
+        .is_some_and(|it| Offset(it.log_start_offset) > start || it.error_code == ErrorCode::OffsetOutOfRange.code());
+    if let Some(it) = shard.shared.stray_logs.room.set_aside().get_mut(&id) {
+        it.is_start_outdated = is_outdated;
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use corelog_base::{TopicPartition, Uuid};
-
-    #[test]
-    fn a_rebuild_goes_on_only_if_the_rest_of_its_copy_fits() {
-        let old = SetAside { rebuilt_bytes: 400, ..SetAside::default() };
-        let lacks_room = |free, copied| old.lacks_room_on((free, 10_000), copied);
-        assert_eq!([lacks_room(499, 0), lacks_room(500, 0), lacks_room(100, 400)], [true, false, false]);
-    }
 
     #[test]
     fn a_pause_ends_with_its_stray_log_and_fetches_then_take_no_lock() {
@@ -144,7 +127,7 @@ mod tests {
         room.add(id, 10);
         room.set_aside().values_mut().for_each(|it| it.is_paused = true);
         warnings.set(WarningKind::Repair, id, &TopicPartition::new("t", 0), CAUSE);
-        room.set_listed([(id, Cause::Truncation, 10)].into_iter(), &warnings);
+        room.set_listed([(id, 10)].into_iter(), &warnings);
         assert_eq!(state(), (true, true, 1));
         room.set_listed(std::iter::empty(), &warnings);
         assert_eq!(state(), (false, false, 0));

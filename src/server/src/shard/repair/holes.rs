@@ -245,14 +245,16 @@ impl Repairer {
     async fn accept_as_it_is(&self) -> Result<(), Obstacle> {
         self.partition()?.set_gaps(Gaps::Accepted);
         let (dirs, name) = (self.shard.shared.log_dirs.clone(), self.name.clone());
+        let partition = self.partition()?;
         let end_repair = |gaps: &mut GapHistory| {
-            gaps.forget_sizes();
+            partition.with_log(|log| gaps.update_sizes(log));
             if gaps.has_doubtful_aborts && self.is_loss_accepted() {
                 (gaps.may_differ, gaps.has_doubtful_aborts) = (false, false);
             }
         };
         // If these fail, the next start looks again.
-        drop(self.partition()?.update_gaps(end_repair).await);
+        drop(partition.update_gaps(end_repair).await);
+        drop(partition);
         report_difference(&self.shard, &*self.partition()?);
         drop(dirs.disk_of(&name).run(move || dirs.unmark_damaged(&name)).await);
         self.partition()?.with_log(|log| log.set_damaged(false));

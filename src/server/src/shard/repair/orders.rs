@@ -101,7 +101,7 @@ async fn accept(shard: &Shard, id: TopicIdPartition) -> Result<(), OrderError> {
     let update = partition.update_gaps(|gaps| {
         gaps.has_doubtful_aborts &= awaits_repair;
         (gaps.may_differ, gaps.unaccepted_loss_before) = (gaps.has_doubtful_aborts, Offset::ZERO);
-        gaps.forget_sizes();
+        partition.with_log(|log| gaps.update_sizes(log));
     });
     update.await?;
     report_difference(shard, &partition);

@@ -164,15 +164,14 @@ async fn discard(shard: &Rc<Shard>, id: TopicIdPartition, name: &TopicPartition)
     let set_aside = move || {
         // On a disk that fails as a whole the log may be intact, and no new one could be written.
         dirs.of_partition(&discarded).map_or(Ok(()), |dir| fs::sync_dir(dir.path()))?;
-        let has_room = dirs.has_room_to_rebuild(&discarded).unwrap_or(true);
         let path = dirs.discard(id, &discarded)?;
         let bytes = path.clone().and_then(|path| StrayLog::at(path, discarded).ok()).map_or(0, |stray| stray.bytes);
-        std::io::Result::Ok((path, bytes, has_room))
+        std::io::Result::Ok((path, bytes))
     };
     match shard.shared.log_dirs.disk_of(name).run(set_aside).await {
-        Ok((None, ..)) => true,
-        Ok((Some(path), bytes, has_room)) => {
-            shard.shared.stray_logs.room.add_rebuilt(id, bytes, has_room);
+        Ok((None, _)) => true,
+        Ok((Some(path), bytes)) => {
+            shard.shared.stray_logs.room.add(id, bytes);
             tracing::warn!(
                 topic = %name.topic, partition = %name,
                 "rebuilding the replica from its leader; the old log is kept as {} until the new one has all its records",

@@ -74,8 +74,8 @@ async fn truncate(
         let update = partition.update_gaps(|gaps| {
             gaps.may_differ |= may_lack_values && offset < gaps.compacted_before;
             gaps.segments.retain(|(base, _)| *base < offset);
-            if offset < gaps.compacted_before {
-                gaps.forget_sizes();
+            if let Some((_, size)) = gaps.segments.last_mut().filter(|_| offset < gaps.compacted_before) {
+                *size = None;
             }
         });
         update.await?;

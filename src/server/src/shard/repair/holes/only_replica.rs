@@ -6,7 +6,6 @@ use crate::shard::Shard;
 use crate::shard::repair::decisions::Obstacle;
 use crate::shard::replicas::{Job, WarningKind, report_loss};
 use corelog_base::{Offset, TopicIdPartition};
-use corelog_log::gaps::GapHistory;
 use corelog_ring::{fs, runtime};
 use std::rc::Rc;
 use std::time::Duration;
@@ -81,7 +80,7 @@ pub async fn rewrite(
     let is_done = matches!(outcome, Ok((None, _)));
     if is_done {
         shard.shared.log_warnings.clear(WarningKind::Repair, &partition.id);
-        drop(partition.update_gaps(GapHistory::forget_sizes).await);
+        drop(partition.update_gaps(|gaps| partition.with_log(|log| gaps.update_sizes(log))).await);
         resume_compaction(shard, &partition.id);
     }
     is_done
