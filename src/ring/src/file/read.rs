@@ -44,7 +44,7 @@ impl File {
         cold: ColdBytes,
     ) -> io::Result<Buffer> {
         if let Descriptor::Simulated(file) = &self.0.file {
-            file.wait_if_busy().await;
+            file.wait_to_read(pos).await;
             return self.read_blocking(buffer, pos, len);
         }
         let mut done = 0;

@@ -464,9 +464,22 @@ impl File {
         }
     }
 
-    /// Before a read or an append. Most are served by the page cache at once.
+    /// Before a read at `position`. What is not synced yet is in the page cache, whatever its disk does.
+    pub async fn wait_to_read(&self, position: u64) {
+        if (position as usize) < self.disk.look(|fs| fs.inodes[self.inode].durable.len) {
+            self.wait_for_mount().await;
+        }
+        self.wait_for_machine().await;
+    }
+
+    /// Before an append.
     pub async fn wait_if_busy(&self) {
         self.wait_for_mount().await;
+        self.wait_for_machine().await;
+    }
+
+    /// Most reads and appends are served by the page cache at once.
+    async fn wait_for_machine(&self) {
         if self.disk.look(|fs| fs.stalled_until) > world().now.get() {
             wait().await;
         } else if let Some(delay) = world().hiccup() {
