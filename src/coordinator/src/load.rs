@@ -85,7 +85,7 @@ fn replay(
             marker(&record, header.producer_id(), take)?;
         } else if let Some(key) = record.key {
             let (key, value) = (Bytes::copy_from_slice(key), record.value.map(Bytes::copy_from_slice));
-            take(Entry::Record { offset, producer, key: &key, value: value.as_ref() })
+            take(Entry::Record { offset, epoch: header.leader_epoch(), producer, key: &key, value: value.as_ref() })
                 .map_err(LoadError::Unreadable)?;
         }
     }

@@ -88,6 +88,8 @@ pub enum Entry<'a> {
     Record {
         /// Its offset.
         offset: Offset,
+        /// The leader epoch of its batch.
+        epoch: LeaderEpoch,
         /// The transactional producer that wrote it; none for the coordinator itself.
         producer: ProducerId,
         /// Its key.

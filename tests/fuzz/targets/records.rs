@@ -70,7 +70,13 @@ fn replay<M: Machine>(config: &M::Config, parts: &[Bytes]) -> bool {
     let (mut machine, now) = (M::new(config), Now { mono: Instant(1 << 60), wall: TimestampMs(1_700_000_000_000) });
     (0..).zip(parts.chunks_exact(2)).all(|(offset, record)| {
         let value = Some(&record[1]).filter(|value| !value.is_empty());
-        let entry = Entry::Record { offset: Offset(offset), producer: ProducerId::NONE, key: &record[0], value };
+        let entry = Entry::Record {
+            offset: Offset(offset),
+            epoch: corelog::base::LeaderEpoch(0),
+            producer: ProducerId::NONE,
+            key: &record[0],
+            value,
+        };
         machine.replay(entry, now).is_ok()
     })
 }

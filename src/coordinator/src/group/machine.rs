@@ -37,7 +37,7 @@ impl Machine for Groups {
 
     fn replay(&mut self, entry: Entry, began: Now) -> Result<(), Unreadable> {
         match entry {
-            Entry::Record { offset, producer, key, value } => self.replay(offset, producer, key, value, began),
+            Entry::Record { offset, producer, key, value, .. } => self.replay(offset, producer, key, value, began),
             Entry::Marker { producer, committed } => {
                 self.replay_marker(producer, committed);
                 Ok(())

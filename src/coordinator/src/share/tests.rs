@@ -92,7 +92,7 @@ impl Harness {
         let mut machine = ShareStates::new(&CONFIG);
         for (offset, record) in (0..).map(Offset).zip(&self.log) {
             let (key, value) = (&record.key, record.value.as_ref());
-            let entry = LogEntry::Record { offset, producer: ProducerId::NONE, key, value };
+            let entry = LogEntry::Record { offset, epoch: LeaderEpoch(0), producer: ProducerId::NONE, key, value };
             machine.replay(entry, self.now).expect("a record that was written can be read");
         }
         let mut fx = Effects::default();
@@ -254,7 +254,13 @@ fn old_records_are_deleted_and_then_there_is_nothing_to_do() {
 fn a_record_that_cannot_be_read_stops_loading() {
     let mut machine = ShareStates::new(&CONFIG);
     let (key, value) = (bytes::Bytes::from_static(&[0, 0, 0]), bytes::Bytes::from_static(&[0, 0]));
-    let entry = LogEntry::Record { offset: Offset(7), producer: ProducerId::NONE, key: &key, value: Some(&value) };
+    let entry = LogEntry::Record {
+        offset: Offset(7),
+        epoch: LeaderEpoch(0),
+        producer: ProducerId::NONE,
+        key: &key,
+        value: Some(&value),
+    };
     let refused = machine.replay(entry, Now { mono: Instant(0), wall: TimestampMs(0) }).expect_err("a cut-off key");
     assert_eq!(refused.offset, Offset(7));
 }

@@ -7,6 +7,7 @@ use super::state::TxnState;
 use super::{Step, Transaction, Transactions, bumps_epochs};
 use corelog_base::state_budget::Claim;
 use corelog_base::{ErrorCode, ProducerId};
+use corelog_metadata::recovery::is_inherited;
 use std::sync::Arc;
 
 /// What InitProducerId leads to.
@@ -90,7 +91,9 @@ impl Transactions {
             TxnState::PrepareCommit | TxnState::PrepareAbort => Err(ErrorCode::ConcurrentTransactions),
             TxnState::Ongoing => Ok(self.fence(&request.transactional_id, step).map_or(Course::NeedsId, Course::Fence)),
             TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort => {
-                if !metadata.is_exhausted() || expected.is_some_and(|epoch| epoch != metadata.epoch) {
+                // The history that a recovery has lost may have used its next epochs, and partitions may know of those.
+                let is_recovered = transaction.loaded_id_epoch.is_some_and(|epoch| is_inherited(epoch, self.epoch));
+                if !(metadata.is_exhausted() || is_recovered) || expected.is_some_and(|epoch| epoch != metadata.epoch) {
                     return metadata.with_next_epoch(timeout_ms, expected, now).map(Course::Begin);
                 }
                 let Some(producer) = self.spare.take() else { return Ok(Course::NeedsId) };

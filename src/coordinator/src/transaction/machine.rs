@@ -31,7 +31,7 @@ impl Machine for Transactions {
 
     fn replay(&mut self, entry: Entry, began: Now) -> Result<(), Unreadable> {
         match entry {
-            Entry::Record { offset, key, value, .. } => self.replay_record(offset, key, value, began),
+            Entry::Record { offset, epoch, key, value, .. } => self.replay_record(offset, epoch, key, value, began),
             // Nobody writes a transaction into the log of transactions.
             Entry::Marker { .. } => Ok(()),
         }

@@ -71,6 +71,8 @@ pub struct Transactions {
 struct Transaction {
     /// What stands in the log, less the partitions whose marker is written.
     metadata: Metadata,
+    /// The leader epoch of the first record with its producer id; `None` if this coordinator has given the id.
+    loaded_id_epoch: Option<LeaderEpoch>,
     /// When its transaction began; what the time out counts from.
     began: Instant,
     /// When it last changed; what its expiry counts from.
@@ -100,6 +102,7 @@ impl Transaction {
         let (began, changed) = (now.recorded_at(metadata.started).mono, now.recorded_at(metadata.updated).mono);
         Self {
             metadata,
+            loaded_id_epoch: None,
             began,
             changed,
             pending: None,
@@ -116,6 +119,7 @@ impl Transaction {
             self.began = now;
         }
         self.changed = now;
+        self.loaded_id_epoch.take_if(|_| to.producer != self.metadata.producer);
         self.metadata = to;
     }
 

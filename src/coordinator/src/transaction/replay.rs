@@ -13,13 +13,16 @@ impl Transactions {
     pub(super) fn replay_record(
         &mut self,
         offset: Offset,
+        epoch: LeaderEpoch,
         key: &Bytes,
         value: Option<&Bytes>,
         now: Now,
     ) -> Result<(), Unreadable> {
         match records::read(key, value) {
             Ok(Replayed::Transaction(id, Some(metadata))) => {
-                let transaction = Transaction::new(&id, metadata, &self.budget, now);
+                let earlier = self.by_id.get(&id).filter(|it| it.metadata.producer == metadata.producer);
+                let loaded_id_epoch = earlier.map_or(Some(epoch), |it| it.loaded_id_epoch);
+                let transaction = Transaction { loaded_id_epoch, ..Transaction::new(&id, metadata, &self.budget, now) };
                 self.by_id.insert(id, transaction);
             }
             Ok(Replayed::Transaction(id, None)) => drop(self.by_id.remove(&id)),

@@ -130,8 +130,13 @@ impl Harness {
         let mut groups = Groups::new(GroupConfig::default());
         groups.on_metadata(&image(4), &MetadataDelta::default());
         for (offset, record) in (0..).map(Offset).zip(&self.log) {
-            let entry =
-                LogEntry::Record { offset, producer: ProducerId::NONE, key: &record.key, value: record.value.as_ref() };
+            let entry = LogEntry::Record {
+                offset,
+                epoch: LeaderEpoch(0),
+                producer: ProducerId::NONE,
+                key: &record.key,
+                value: record.value.as_ref(),
+            };
             assert!(Machine::replay(&mut groups, entry, self.now).is_ok(), "a record that was just written");
         }
         let mut fx = Effects::default();

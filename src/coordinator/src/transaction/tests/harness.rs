@@ -188,6 +188,7 @@ impl World {
         for (offset, record) in self.log.iter().enumerate() {
             let entry = Entry::Record {
                 offset: Offset(offset as i64),
+                epoch: LeaderEpoch(0),
                 producer: ProducerId::NONE,
                 key: &record.key,
                 value: record.value.as_ref(),
