@@ -69,7 +69,7 @@ def node(make_broker):
 @pytest.fixture(scope="module")
 def cluster(module_clusters):
     cluster = module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], min_insync_replicas=1, corelog_shards=2,
-                              corelog_mqtt_topic_rules="cut/# -> cut, half/# -> half, flight1/# -> flight1, flight2/# -> flight2, wills/# -> wills", **ADMIN)
+                              corelog_mqtt_topic_rules="cut/# -> cut, half/# -> half, short/# -> short, flight1/# -> flight1, flight2/# -> flight2, wills/# -> wills", **ADMIN)
     for broker in cluster.brokers:
         mqtt.listen(broker)
     cluster.start()
@@ -155,6 +155,24 @@ def test_a_connected_device_gets_what_is_written_after_an_unclean_election(clust
         cluster[1].thaw()
         assert device.payloads(20) == commands
     cluster.start()
+
+
+def test_a_new_leader_below_its_minimum_isr_locks_out_nobody_and_is_read_later(cluster):
+    cluster.create_topic("short", [[1, 3], [3, 2]], min_insync_replicas=2)
+    cluster[2].stop()
+    cluster.wait_for_isr("short", [3], partition=1)
+    assert cluster.produce("short", [b"uncommitted"], 1, acks=1) == 0
+    cluster[3].restart()
+    cluster.wait_for_leader("short", 3, partition=1)
+    with Client(cluster[1], "short", expiry=600) as device:
+        assert device.subscribe("short/#") == [1]
+        device.disconnect()
+    produce(cluster[1], "short", [b"healthy"], key=b"short/a", partition=0)
+    with Client(cluster[1], "short", expiry=600) as device:
+        assert device.payloads(1) == [b"healthy"]
+        cluster.start().wait_for_isr("short", partition=1)
+        produce(cluster.wait_for_leader("short", partition=1), "short", [b"later"], key=b"short/b", partition=1)
+        assert device.payloads(1) == [b"later"]
 
 
 def test_a_partition_without_a_leader_locks_out_nobody_and_is_read_later(cluster):
@@ -319,6 +337,13 @@ def test_removed_records_count_once_and_a_qos_1_device_gets_no_pubrel(node):
         with Client(node, f"d{n}", version=4, clean=False) as device:
             assert device.payloads(1) == [b"kept"]
     assert dropped(node, "retention") == 1000 and "dropped MQTT messages reason=retention" in node.read_log()
+
+
+def test_a_topic_with_too_many_levels_does_not_close_a_bridge(node):
+    with Client(node, version=4) as bridge:
+        bridge.publish("/" * 200)
+        bridge.publish("a")
+    assert dropped(node, "publish_refused") == 1
 
 
 def test_a_key_closes_the_connection_of_a_refused_message(make_broker):

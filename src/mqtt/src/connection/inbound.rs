@@ -135,7 +135,7 @@ impl Connection {
                 self.context().count_dropped(DropReason::PublishRefused, 1);
                 tracing::warn!(
                     client_id = %self.user.client_id,
-                    "MQTT message refused: it does not fit its Kafka topic, or the memory for retained messages"
+                    "MQTT message refused: its topic has too many levels, or it does not fit its Kafka topic or the memory for retained messages"
                 );
             }
             let is_refused = reason.is_some_and(|it| !matches!(it, Reason::Success | Reason::PacketIdentifierNotFound));

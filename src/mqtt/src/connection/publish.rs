@@ -16,7 +16,7 @@ use crate::message::{Message, Publisher, SEQUENCE, header};
 use crate::publishing::Author;
 use crate::sessions::{Intent, SAVED_MESSAGES_GUARANTEED};
 use crate::stats::DropReason;
-use crate::topics::is_name;
+use crate::topics::{is_name, is_valid_name};
 use corelog_base::topic::MQTT_RETAINED_TOPIC;
 use corelog_base::{Offset, ProducerId, TopicIdPartition};
 use corelog_cluster::peer::leader::OffsetSpec;
@@ -62,7 +62,10 @@ impl Connection {
         let route =
             Some(&publish.topic).filter(|it| is_name(it.as_bytes())).and_then(|it| context.shared.routing.route(it));
         let invalid = "a topic name is empty, or has wildcards, control characters or more than 200 levels";
-        let route = route.ok_or(ProtocolError::new(Reason::TopicNameInvalid, invalid))?;
+        // A client of version 3.1.1 would send the message again after each disconnection, before all later ones.
+        if route.is_none() && !(self.version == Version::V3 && is_valid_name(publish.topic.as_bytes())) {
+            return Err(ProtocolError::new(Reason::TopicNameInvalid, invalid).into());
+        }
         context.counts().received[publish.qos as usize] += 1;
         let (packet_id, is_exactly_once) = (publish.packet_id, publish.qos == Qos::ExactlyOnce);
         let kind = if is_exactly_once { AckKind::PubRec } else { AckKind::PubAck };
@@ -70,9 +73,10 @@ impl Connection {
         let known = inbound.received.get(&packet_id).copied().filter(|_| is_exactly_once);
         let message = if known == Some(None) || is_exactly_once && batch.exactly_once.contains(&packet_id) {
             Err(Reason::Success)
-        } else if is_too_large {
+        } else if is_too_large || route.is_none() {
             Err(Reason::QuotaExceeded)
-        } else if self.clients.access.may_publish(&self.user, &publish.topic, route) {
+        } else if let Some(route) = route.filter(|it| self.clients.access.may_publish(&self.user, &publish.topic, *it))
+        {
             let needs_checksum = self.is_bridge || self.subscriber.has_had_no_local();
             Ok(Message { needs_checksum, ..Message::new(publish, route, || clock::now().wall) })
         } else {

@@ -2,7 +2,7 @@
 //!
 //! As a Kafka consumer does, it checks its position with each new leader before it fetches.
 
-use super::requests::{FETCH, chunk_of, high_watermarks, report};
+use super::requests::{Awaited, FETCH, chunk_of, high_watermarks, report};
 use super::{Chunk, Epochs, Position, Positions};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
 use crate::stats::DropReason;
@@ -97,7 +97,7 @@ impl Feed {
     }
 
     /// Returns when the sink has taken everything that was committed before this call. Concurrent calls share a
-    /// request. A feed from the end does not wait for partitions that have no leader.
+    /// request. A feed from the end does not wait for partitions that have no leader, and only briefly for those that do not answer.
     pub async fn sync(&self) -> Result<(), Unavailable> {
         let begun_before = self.syncs_begun.get();
         let in_turn = async {
@@ -108,13 +108,24 @@ impl Feed {
             self.syncs_begun.set(self.syncs_begun.get() + 1);
             let image = self.topic_image().ok_or(Unavailable)?;
             let partitions = Vec::from_iter(self.partitions(&image).map(|it| it.id));
-            let ends = high_watermarks(&self.context, &partitions, self.start == Start::State).await?;
-            if self.start == Start::End && self.last_sync.get() == 0 {
-                let epoch_of = |it: &Leader| ends.get(&it.id).map_or(it.epoch, |(_, epoch)| *epoch);
+            let awaited = match self.start {
+                Start::State => Awaited::All,
+                Start::End if self.has_synced() => Awaited::Responsive,
+                Start::End => Awaited::Led,
+            };
+            let ends = high_watermarks(&self.context, &partitions, awaited).await?;
+            let known = Vec::from_iter(ends.iter().filter_map(|(id, (offset, epoch))| Some((*id, (*offset)?, *epoch))));
+            if awaited == Awaited::Led {
+                let epoch_of = |it: &Leader| match ends.get(&it.id) {
+                    Some((Some(_), epoch)) => *epoch,
+                    // Its leader has committed nothing yet.
+                    Some((None, epoch)) => LeaderEpoch(epoch.0 - 1),
+                    None => it.epoch,
+                };
                 self.epochs.replace(self.partitions(&image).map(|it| (it.id, epoch_of(&it))).collect());
-                self.positions.replace(ends.iter().map(|(id, (offset, _))| (*id, *offset)).collect());
+                self.positions.replace(known.iter().map(|(id, offset, _)| (*id, *offset)).collect());
             }
-            for (partition, (offset, epoch)) in ends {
+            for (partition, offset, epoch) in known {
                 self.add_if_new(partition, epoch);
                 self.reach(Position { partition, offset }).await;
             }

@@ -29,6 +29,9 @@ pub(super) fn leader(context: &Context, id: &TopicIdPartition) -> Option<Leader>
     context.node.with_image(|image| Leader::of(image, id))
 }
 
+/// After so long, one partition no longer keeps the clients of the others from connecting or subscribing.
+const PARTITION_PATIENCE: Duration = Duration::from_secs(3);
+
 /// Whether the partition exists and has no leader.
 pub fn is_leaderless(context: &Context, id: &TopicIdPartition) -> bool {
     context.node.with_image(|image| image.partition(id).is_some_and(|it| it.leader == BrokerId::NONE))
@@ -145,17 +148,38 @@ pub async fn offsets_at(
     ask_leaders(context, &partitions, true, async |led| list_offsets(context, led, spec).await).await
 }
 
-/// The high watermarks, each with its leader epoch. Without `awaits_leaders`, partitions that have no leader are left out.
+/// Which partitions [`high_watermarks`] waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Awaited {
+    All,
+    /// Those with a leader. One that still cannot tell after [`PARTITION_PATIENCE`], as below its minimum ISR, gives `None`.
+    Led,
+    /// The same, but one whose leader does not answer by then gives `None` too.
+    Responsive,
+}
+
+/// The high watermarks, each with its leader epoch.
 pub(super) async fn high_watermarks(
     context: &Context,
     partitions: &[TopicIdPartition],
-    awaits_leaders: bool,
-) -> Result<BTreeMap<TopicIdPartition, (Offset, LeaderEpoch)>, Unavailable> {
+    awaited: Awaited,
+) -> Result<BTreeMap<TopicIdPartition, (Option<Offset>, LeaderEpoch)>, Unavailable> {
+    let deadline = clock::mono().plus(PARTITION_PATIENCE);
     let ask = async |led: &[Leader]| {
-        let ends = list_offsets(context, led, OffsetSpec::HighWatermark).await;
-        Vec::from_iter(led.iter().filter_map(|it| Some((it.id, (*ends.get(&it.id)?, it.epoch)))))
+        let listing = list_results(context, led, OffsetSpec::HighWatermark);
+        let results = match awaited {
+            Awaited::Responsive => within(PARTITION_PATIENCE, listing).await.unwrap_or_default(),
+            Awaited::All | Awaited::Led => listing.await,
+        };
+        let is_late = awaited != Awaited::All && clock::mono() >= deadline;
+        let end_of = |leader: &Leader| match results.get(&leader.id) {
+            Some(Ok(offset)) => Some(Some(*offset)),
+            Some(Err(ErrorCode::OffsetNotAvailable)) => is_late.then_some(None),
+            _ => (is_late && awaited == Awaited::Responsive).then_some(None),
+        };
+        Vec::from_iter(led.iter().filter_map(|it| Some((it.id, (end_of(it)?, it.epoch)))))
     };
-    ask_leaders(context, partitions, awaits_leaders, ask).await
+    ask_leaders(context, partitions, awaited == Awaited::All, ask).await
 }
 
 /// As [`corelog_server::local::NodeClient::epoch_ends`]. Only partitions that have no leader are left out.
@@ -195,18 +219,27 @@ async fn ask_leaders<T, Answers: IntoIterator<Item = (TopicIdPartition, T)>>(
 
 /// One request for partitions of one topic and leader. Those that fail are left out.
 pub(super) async fn list_offsets(context: &Context, led: &[Leader], spec: OffsetSpec) -> Positions {
-    let Some(Leader { id, broker, topic, .. }) = led.first() else { return Positions::new() };
+    list_results(context, led, spec).await.into_iter().filter_map(|(id, result)| Some((id, result.ok()?))).collect()
+}
+
+/// Empty if the leader does not answer.
+async fn list_results(
+    context: &Context,
+    led: &[Leader],
+    spec: OffsetSpec,
+) -> BTreeMap<TopicIdPartition, Result<Offset, ErrorCode>> {
+    let Some(Leader { id, broker, topic, .. }) = led.first() else { return BTreeMap::new() };
     let request = list_offsets_request(led, spec, REQUEST_TIMEOUT);
     let response = context.client.send(*broker, &request, REQUEST_TIMEOUT).await.unwrap_or_default();
-    let mut found = Positions::new();
+    let mut results = BTreeMap::new();
     for listed in response.topics.into_iter().flat_map(|topic| topic.partitions) {
-        let partition = TopicIdPartition { partition: listed.partition_index, ..*id };
-        match check(listed.error_code) {
-            Ok(()) => _ = found.insert(partition, Offset(listed.offset)),
-            Err(error) => report("list offsets", topic, error),
-        }
+        let result = check(listed.error_code).inspect_err(|error| report("list offsets", topic, *error));
+        results.insert(
+            TopicIdPartition { partition: listed.partition_index, ..*id },
+            result.map(|()| Offset(listed.offset)),
+        );
     }
-    found
+    results
 }
 
 /// Makes a partition refuse all further batches of one of the listener's producers, as a transaction coordinator fences

@@ -16,8 +16,12 @@ const SHARED_PREFIX: &str = "$share/";
 
 /// Whether a message may have this topic name.
 pub fn is_name(name: &[u8]) -> bool {
-    let levels = name.iter().filter(|byte| **byte == b'/').count() + 1;
-    !name.is_empty() && levels <= LEVELS_MAX && !name.iter().any(|byte| b"+#".contains(byte)) && is_text(name)
+    is_valid_name(name) && name.iter().filter(|byte| **byte == b'/').count() < LEVELS_MAX
+}
+
+/// The same without the limit on levels, which MQTT does not have.
+pub fn is_valid_name(name: &[u8]) -> bool {
+    !name.is_empty() && !name.iter().any(|byte| b"+#".contains(byte)) && is_text(name)
 }
 
 /// Whether a subscription's text is that of a shared one.
