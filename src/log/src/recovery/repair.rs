@@ -347,7 +347,8 @@ impl SegmentRepair {
     fn add_hole(&mut self, position: u64, offset: Offset) {
         let hole = Hole { offsets: self.surveyed.1.max(self.offsets.start)..offset, bytes: self.surveyed.0..position };
         // An empty segment may stand for a missing one, unless compaction has emptied it.
-        let was_emptied = self.gaps.as_ref().is_some_and(|gaps| gaps.listed_size(self.segment.base) == Some(0));
+        let was_emptied = self.gaps.as_ref().is_some_and(|gaps| gaps.listed_size(self.segment.base) == Some(0))
+            && fs::exists(&self.segment.path(&self.dir));
         self.has_bad_file |= !hole.bytes.is_empty() || (position == 0 && !hole.offsets.is_empty() && !was_emptied);
         if !hole.offsets.is_empty() || !hole.bytes.is_empty() {
             self.holes.push(hole);
