@@ -10,7 +10,7 @@ use crate::restored::Client;
 use crate::rollback::Rollback;
 use crate::settings::standalone_node;
 use crate::situation::Situation;
-use crate::workload::{PARTITIONS, TOPIC, partition_name};
+use crate::workload::{PARTITIONS, TOPIC, partition_name, transactions};
 use crate::{disks, outage, tiered};
 use corelog::base::ErrorCode;
 use corelog::metadata::store::METADATA_PARTITION_DIR;
@@ -45,7 +45,10 @@ impl Disaster {
             // A voter with a new disk is not in the older quorum.
             2 if !cluster.is_standalone() && !cluster.has_emptied_voter.get() => Some(Self::OlderQuorum(older)),
             3 => Some(Self::Successor),
-            4 if !cluster.has_emptied_voter.get() => Some(Self::Rollback(Rollback::choose(cluster))),
+            // It waits for uploads. As in Kafka, a lost coordinator's log or marker leaves a transaction open, which stops them.
+            4 if !cluster.has_emptied_voter.get() && transactions::is_durable(cluster) => {
+                Some(Self::Rollback(Rollback::choose(cluster)))
+            }
             _ => None,
         }
     }

@@ -16,7 +16,7 @@ pub mod reconfiguration;
 mod share;
 pub mod table;
 mod topics;
-mod transactions;
+pub mod transactions;
 
 pub use client::{Client, Coordinator};
 pub use consumer::{
