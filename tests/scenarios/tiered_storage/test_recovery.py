@@ -9,6 +9,7 @@ import urllib.request
 from datetime import UTC, datetime
 
 import pytest
+from confluent_kafka import Producer
 from harness import manual
 from harness.cluster import CORELOG as CORELOG_NODE
 from harness.cluster import wait_for
@@ -116,10 +117,11 @@ def test_a_hold_does_not_fill_the_disk(make_disk, make_node, tmp_path):
     assert topic.configure(retention_ms=1) == 0
     let_retention_run(node, "new", **LOCAL)
     topic.check_records()
-    node.broker.restart(log_retention_check_interval_ms=3_600_000)
+    node.broker.restart(log_retention_check_interval_ms=3_600_000, log_segment_delete_delay_ms=3_600_000)
     (disk.path / "other").write_bytes(bytes(shutil.disk_usage(disk.path).free - (512 << 10)))
     topic.wait_for_offset(EARLIEST, 40)
     assert health(node.broker)["recovery_hold"]["deleted_for_space"] and "about to fill" in "".join(as_doctor(node))
+    wait_for(lambda: not list(disk.path.glob("data/t-0/*.log.deleted")), "the files go without their delay", 30)
 
 
 def test_no_restore_of_a_backup_gives_an_id_or_a_leader_epoch_again(make_node, tmp_path):
@@ -135,6 +137,47 @@ def test_no_restore_of_a_backup_gives_an_id_or_a_leader_epoch_again(make_node, t
     assert producers == sorted(set(producers)) and min(epochs[1:]) >= epochs[0] + 100_000
     assert schemas[0][0] == first + 1 and all(third == second + 1 for second, third in schemas)
     assert min(second for second, _ in schemas[1:]) >= first + 100_000 and schemas[1] != schemas[2]
+
+
+def test_a_transactional_id_commits_after_the_transactions_that_only_the_store_has(make_node, tmp_path):
+    def commit(value):
+        producer = Producer({"bootstrap.servers": node.broker.address, "transactional.id": "app"})
+        producer.init_transactions(60)
+        producer.begin_transaction()
+        producer.produce("t", value)
+        producer.commit_transaction(60)
+        topic.end += 2
+        topic.wait_for_offset(LATEST, topic.end)
+
+    topic = Topic(node := started(make_node()), "t")
+    commit(b"in the backup")
+    backup = back_up(node, tmp_path / "backup")
+    commit(b"in the store")
+    topic.wait_until_remote()
+    assert restore(node, backup, "--take-ownership").code == 0
+    same_topic(topic, started(node))
+    commit(b"new")
+
+
+def test_a_registry_that_is_younger_than_the_backup_gives_no_id_again(make_node, tmp_path):
+    node = started(make_node())
+    Topic(node, "t", **LOCAL).write(5)
+    assert restore(node, back_up(node, tmp_path / "backup"), "--take-ownership").code == 0
+    node.broker.start(**REGISTRY)
+    first, second = (Registry(node.broker).register(name, record(name)) for name in ("first", "second"))
+    assert first > 100_000 and second == first + 1
+
+
+def test_replacing_the_default_configuration_ends_no_hold(make_node, tmp_path):
+    node = started(make_node())
+    Topic(node, "t", **LOCAL).write(5)
+    assert restore(node, back_up(node, tmp_path / "backup"), "--read-only").code == 0
+    resource = {"ResourceType": 4, "ResourceName": ""}
+    [response] = started(node).ask(33, 2, Resources=[{**resource, "Configs": [{"Name": "message.max.bytes", "Value": "2000000"}]}])["Responses"]
+    keys = lambda: {it["Name"] for it in node.ask(32, 4, Resources=[{**resource, "ConfigurationKeys": None}])["Results"][0]["Configs"]}
+    assert response["ErrorCode"] == 0
+    wait_for(lambda: "message.max.bytes" in keys(), "the change")
+    assert {"corelog.recovery.v1.hold", "corelog.recovery.v1.read.only"} <= keys()
 
 
 def test_a_restored_cluster_is_held_on_every_broker_and_a_restored_voter_holds_nothing(make_cluster):

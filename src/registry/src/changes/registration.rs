@@ -155,12 +155,11 @@ impl<'a> Decider<'a> {
         if let Some(schema) = deleted.map(|version| &version.schema).or_else(|| candidate.find_in_context(extras)) {
             return Ok((number, schema.clone()));
         }
-        let id = self
-            .image
-            .context(self.context())
-            .map(|context| context.to_owned())
-            .unwrap_or_default()
-            .next_id(self.epoch, self.now);
+        let id = self.image.context(self.context()).map(|context| context.to_owned()).unwrap_or_default().next_id(
+            self.epoch,
+            self.is_recovery_held,
+            self.now,
+        );
         let id = id.ok_or_else(|| not_permitted(format!("The context '{}' has no ids left.", self.context())))?;
         Ok((number, new_schema(id, candidate, candidate.text(), extras, None)))
     }

@@ -99,6 +99,7 @@ impl Registry {
                     scope: &scope,
                     bytes_max: 0,
                     epoch: LeaderEpoch(0),
+                    is_recovery_held: false,
                     now: TimestampMs(0),
                 }
                 .registered(request, *normalize)
@@ -206,9 +207,20 @@ impl Registry {
             usize::try_from(self.client.topic_config(TOPIC).max_message_bytes).unwrap_or(0),
             self.node.now().wall,
         );
+        let is_recovery_held = self.node.with_image(corelog_metadata::recovery::is_held);
         let decide = move || {
             let mut decision = caller.timed(|budget| {
-                Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max, epoch, now }.decide(&change)
+                Decider {
+                    image: &image,
+                    rights: &caller,
+                    budget,
+                    scope: &scope,
+                    bytes_max,
+                    epoch,
+                    is_recovery_held,
+                    now,
+                }
+                .decide(&change)
             })?;
             let batches = batches(&std::mem::take(&mut decision.records), batch_bytes_max, now)?;
             Ok((decision, batches))

@@ -10,6 +10,7 @@ use corelog_config::dynamic::check_change;
 use corelog_config::table::{KeyDef, Table};
 use corelog_config::{Config, ConfigType, LiveSettings, group, topic};
 use corelog_metadata::features::{ELR_VERSION, METADATA_VERSION_CORDONING};
+use corelog_metadata::recovery::{HOLD_KEY, READ_ONLY_KEY};
 use corelog_metadata::{ConfigMap, MetadataImage, MetadataRecord, ResourceType};
 use corelog_protocol::Str;
 use corelog_protocol::messages::{ClearElrRecord, ConfigRecord};
@@ -393,6 +394,8 @@ fn changed(
     not_a_list: impl Fn(&KeyChange, Option<&KeyDef>) -> String,
 ) -> Result<ConfigMap, String> {
     let mut new = if alteration.replaces_all { ConfigMap::new() } else { old.clone() };
+    // A tool that does not know these keys must not end a recovery's hold, or let a copy write to the store.
+    new.extend([HOLD_KEY, READ_ONLY_KEY].into_iter().filter_map(|key| Some((key.to_owned(), old.get(key)?.clone()))));
     for change in &alteration.changes {
         let (key, value) = (&*change.key, change.value.as_deref().unwrap_or_default());
         match change.operation {

@@ -30,7 +30,7 @@ pub use manager::start_manager;
 pub use offsets::search_both_tiers;
 pub use read::{ReadLimits, read_remote};
 pub(super) use resume::{ResumePoint, ResumeRequest, find_resume_point};
-pub(super) use snapshot_check::is_snapshot;
+pub(super) use snapshot_check::{end_snapshot_checks, is_snapshot};
 pub use status::{RemoteCounts, RemoteFacts, RemoteSizes, RemoteTopicFacts};
 pub(super) use verify::verify_before;
 
@@ -60,7 +60,7 @@ pub struct RemoteLogs {
     status: status::Status,
     unreadable: unreadable::UnreadableSegments,
     gaps: unreadable::ConfirmedGaps,
-    recorded_finding: snapshot_check::RecordedFinding,
+    snapshot_check: snapshot_check::SnapshotCheck,
     copy_quota: quota::Quota,
     fetch_quota: quota::Quota,
     /// Of remote records that are being read or sent.
@@ -108,7 +108,7 @@ pub async fn open_store(shard: &Shard) -> Result<(), ConfigError> {
     config.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let storage = RemoteStorage::start(config).await?;
     tracing::info!("tiered storage is at {}", storage.location());
-    let (index, status, unreadable, gaps, recorded_finding, copy_quota, fetch_quota, read_bytes) = Default::default();
+    let (index, status, unreadable, gaps, snapshot_check, copy_quota, fetch_quota, read_bytes) = Default::default();
     let ownership = ownership::Ownership::load(online_dirs(shard)).await;
     let logs = RemoteLogs {
         storage,
@@ -117,7 +117,7 @@ pub async fn open_store(shard: &Shard) -> Result<(), ConfigError> {
         status,
         unreadable,
         gaps,
-        recorded_finding,
+        snapshot_check,
         copy_quota,
         fetch_quota,
         read_bytes,

@@ -8,7 +8,7 @@ use corelog_base::{Instant, Uuid};
 use corelog_log_dirs::remote_owner::OwnerFile;
 use corelog_log_dirs::tiered;
 use corelog_metadata::features::REMOTE_GENERATION;
-use corelog_metadata::{MetadataImage, recovery};
+use corelog_metadata::{FeatureRange, MetadataImage, recovery};
 use corelog_remote_storage::ownership::{self, Claim, NotOwner, READ_ONLY, Standing};
 use corelog_remote_storage::{ErrorKind, StorageError};
 use corelog_ring::{clock, runtime};
@@ -134,11 +134,12 @@ fn read_only(why: &NotOwner) -> String {
 
 /// What the cluster's other brokers have on their disks. A new broker of a copy must not take the original's from the store.
 fn generation_of_peers(image: &MetadataImage) -> Option<u32> {
-    let features = image.live_brokers().flat_map(|broker| broker.features.iter());
-    features
-        .filter(|it| &*it.name == REMOTE_GENERATION)
-        .filter_map(|it| u32::try_from(it.max).ok()?.checked_sub(1))
-        .max()
+    let generation = |features: &[FeatureRange]| {
+        u32::try_from(features.iter().find(|it| &*it.name == REMOTE_GENERATION)?.max).ok()?.checked_sub(1)
+    };
+    let is_copy = || image.brokers().any(|broker| generation(&broker.features) == Some(READ_ONLY));
+    let of_live = image.live_brokers().filter_map(|broker| generation(&broker.features)).max();
+    of_live.or_else(|| is_copy().then_some(READ_ONLY))
 }
 
 impl Metadata {

@@ -204,7 +204,8 @@ fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &Part
     let Some((existing, retained)) = partition.with_log(|log| wanted_starts(log, segments, remote_bytes, now)) else {
         return;
     };
-    let retained = if held_end(shard, partition).is_some() || partition.is_uncompared() { existing } else { retained };
+    let may_be_recovered = partition.is_uncompared() || super::snapshot_check::is_pending(shard);
+    let retained = if held_end(shard, partition).is_some() || may_be_recovered { existing } else { retained };
     if (existing > start && may_lack_records(shard, partition.id)) || !partition.raise_start_offset(retained) {
         return;
     }

@@ -2,6 +2,7 @@
 //!
 //! A standalone node's metadata is in the same snapshot. So what one of its partitions finds applies to all, once in a process.
 
+use super::RemoteLogs;
 use super::resume::{ResumeRequest, is_behind_store};
 use crate::shard::{Shard, change_metadata};
 use corelog_base::{Instant, LeaderEpoch, TimestampMs};
@@ -10,7 +11,8 @@ use corelog_cluster::peer::before;
 use corelog_log_dirs::tiered;
 use corelog_metadata::{MetadataImage, MetadataRecord, recovery};
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 /// An unchecked start skips between so many leader epochs and twice as many. It stays far below a recovery's jump.
 const UNCHECKED_EPOCHS: i32 = 1000;
@@ -23,9 +25,23 @@ enum Finding {
     Snapshot = 2,
 }
 
-/// The highest [`Finding`] that is in the metadata.
 #[derive(Default)]
-pub(super) struct RecordedFinding(AtomicU8);
+pub(super) struct SnapshotCheck {
+    /// The highest [`Finding`] that is in the metadata.
+    recorded: AtomicU8,
+    has_ended: AtomicBool,
+}
+
+/// Whether another partition may still find that a standalone node is from a snapshot, whose retention may be out of date.
+pub(super) fn is_pending(shard: &Shard) -> bool {
+    let has_ended = |logs: &Arc<RemoteLogs>| logs.snapshot_check.has_ended.load(Ordering::Relaxed);
+    !shard.is_member() && !shard.shared.remote_logs.get().is_some_and(has_ended)
+}
+
+/// All partitions of a starting node have been checked, or have run out of time.
+pub(in crate::shard) fn end_snapshot_checks(shard: &Shard) {
+    shard.shared.remote_logs.get().inspect(|logs| logs.snapshot_check.has_ended.store(true, Ordering::Relaxed));
+}
 
 /// Whether the log ends before the store's segments. As in Kafka, a store that is down keeps no partition from its leader, so the
 /// answer is `None` at `deadline`.
@@ -47,7 +63,7 @@ pub(in crate::shard) async fn is_snapshot(
 async fn record(shard: &Rc<Shard>, finding: Finding) {
     let Some(logs) = shard.shared.remote_logs.get().cloned() else { return };
     let change = change_metadata(shard, move |image, at| {
-        let is_new = logs.recorded_finding.0.fetch_max(finding as u8, Ordering::Relaxed) < finding as u8;
+        let is_new = logs.snapshot_check.recorded.fetch_max(finding as u8, Ordering::Relaxed) < finding as u8;
         Decision { records: if is_new { records(image, finding, at.now.wall) } else { Vec::new() }, response: () }
     });
     if let Err(error) = change.await {

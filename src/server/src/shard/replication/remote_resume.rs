@@ -4,7 +4,7 @@
 
 use super::truncation::start_truncation;
 use crate::partition::Partition;
-use crate::shard::remote::{ResumePoint, ResumeRequest, find_resume_point, is_snapshot};
+use crate::shard::remote::{ResumePoint, ResumeRequest, end_snapshot_checks, find_resume_point, is_snapshot};
 use crate::shard::{ControllerChannel, Shard, call_all, change_metadata};
 use corelog_base::{ErrorCode, Instant, LeaderEpoch, TopicIdPartition};
 use corelog_cluster::controller::{Decision, RAISE_LEADER_EPOCH, raise_leader_epoch};
@@ -58,6 +58,7 @@ pub async fn until_leaders_resumed(shard: &Rc<Shard>) {
     {
         runtime::sleep(POLL_INTERVAL).await;
     }
+    end_snapshot_checks(shard);
 }
 
 async fn work(shard: Rc<Shard>) {
