@@ -46,7 +46,7 @@ impl Disaster {
             2 if !cluster.is_standalone() && !cluster.has_emptied_voter.get() => Some(Self::OlderQuorum(older)),
             3 => Some(Self::Successor),
             // It waits for uploads. As in Kafka, a lost coordinator's log or marker leaves a transaction open, which stops them.
-            4 if !cluster.has_emptied_voter.get() && transactions::is_durable(cluster) => {
+            4 if !cluster.has_emptied_voter.get() && transactions::are_durable(cluster) => {
                 Some(Self::Rollback(Rollback::choose(cluster)))
             }
             _ => None,
