@@ -5,6 +5,7 @@
 //! That only chooses between correct ways to read, so races between cores do no harm.
 
 use crate::cold::ahead::CHUNK_BYTES;
+use crate::cold::isolated::SafeRange;
 use crate::cold::residency::pages_of;
 use crate::file::File;
 use std::collections::BTreeMap;
@@ -61,6 +62,7 @@ pub(crate) struct ColdChunks {
     end: AtomicU64,
     was_probed: AtomicBool,
     marks: Mutex<Marks>,
+    pub(super) safe: SafeRange,
 }
 
 impl ColdChunks {

@@ -2,11 +2,12 @@
 //!
 //! [`residency`] finds out what is cached, and [`chunks`] remembers what was not. A cold range is then either loaded into
 //! the cache ([`warm`], bounded by [`catch_up`]) or read into a buffer ([`uncached`], with [`ahead`] for sequential readers).
-//! Compaction uses the blocking calls of [`passing`].
+//! Compaction uses the blocking calls of [`passing`]. [`isolated`] keeps a core off a disk that may hang.
 
 pub(crate) mod ahead;
 mod catch_up;
 pub(crate) mod chunks;
+mod isolated;
 mod passing;
 pub(crate) mod residency;
 mod uncached;

@@ -44,12 +44,6 @@ impl KnownResidency {
     }
 }
 
-struct PageCounts {
-    cached: u64,
-    /// Dirty, or being written back.
-    written: u64,
-}
-
 /// Pages that a range touches.
 pub(crate) fn pages_of(pos: u64, len: usize) -> u64 {
     (pos + len as u64).div_ceil(page_bytes()) - pos / page_bytes()
@@ -59,18 +53,6 @@ impl File {
     /// Whether the whole range is in the page cache. Where the kernel cannot tell, it is taken to be.
     pub fn is_resident(&self, pos: u64, len: usize) -> bool {
         self.resident_pages(pos, len).is_none_or(|pages| pages >= pages_of(pos, len))
-    }
-
-    /// Whether a read of the range has to run on the disk's threads, because the disk is isolated and the read may reach it.
-    ///
-    /// Only pages that are not yet written back are safe. Any other may still be on its way for another reader, or start a
-    /// read-ahead, which sleeps while the device's queue is full, even with `RWF_NOWAIT`. Without `cachestat` that is unknown.
-    pub(crate) fn needs_worker_to_read(&self, pos: u64, len: usize) -> bool {
-        self.device().is_isolated()
-            && self.page_counts(pos, len).is_some_and(|counts| match counts.cached {
-                0 => self.device().residency.get() != Residency::Mincore,
-                _ => counts.written < pages_of(pos, len),
-            })
     }
 
     /// How many pages of the range are in the page cache; `None` where the kernel cannot tell.
@@ -96,15 +78,11 @@ impl File {
     }
 
     fn cachestat(&self, pos: u64, len: usize) -> Option<u64> {
-        self.page_counts(pos, len).map(|counts| counts.cached)
-    }
-
-    fn page_counts(&self, pos: u64, len: usize) -> Option<PageCounts> {
         let range = [pos, len as u64];
         let mut stat = [0_u64; 5];
         // SAFETY: cachestat(fd, {offset, length}, {five counters}, 0) reads and writes just these arrays.
         let status = unsafe { libc::syscall(SYS_CACHESTAT, self.fd(), range.as_ptr(), stat.as_mut_ptr(), 0) };
-        (status == 0).then_some(PageCounts { cached: stat[0], written: stat[1] + stat[2] })
+        (status == 0).then_some(stat[0])
     }
 
     fn mincore(&self, pos: u64, len: usize) -> Option<u64> {

@@ -33,10 +33,10 @@ impl File {
         self.warm_within(pos, (!has_free_memory).then(|| &*CATCH_UP_CACHE)).await
     }
 
-    /// Reads a cached range on the disk's threads if that [is needed](Self::needs_worker_to_read), so that sending it starts no
+    /// Reads a cached range on the disk's threads if that [is needed](Self::needs_worker_to_send), so that sending it starts no
     /// I/O. False if it could not be read.
     pub(crate) async fn prepare_to_send(&self, pos: u64, len: usize) -> bool {
-        let Some(sink) = sink().filter(|_| self.needs_worker_to_read(pos, len)) else { return true };
+        let Some(sink) = sink().filter(|_| self.needs_worker_to_send(pos, len)) else { return true };
         let file = self.clone();
         let load = move || file.unless_locked(|| file.load(pos..pos + len as u64, sink));
         self.disk().run_lookup(load).await.is_some_and(|loaded| loaded.is_ok())
