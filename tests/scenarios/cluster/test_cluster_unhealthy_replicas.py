@@ -16,7 +16,7 @@ from harness.coordinators import OFFSETS, TRANSACTIONS, TransactionalProducer, a
 from harness.logs import replica
 from harness.loopfs import FaultyFs, LoopFs
 from harness.observe import get, metric
-from harness.paths import CORELOG as CORELOG_BINARY, SCRATCH
+from harness.paths import SCRATCH
 from harness.process import run
 from harness.tiered import warnings
 from harness.variants import long
@@ -392,7 +392,7 @@ def test_a_broker_answers_only_the_repairs_that_are_meant_for_it(cluster):
 
 
 @pytest.mark.loop_mount
-def test_a_log_that_does_not_fit_twice_is_copied_only_when_an_operator_has_dropped_the_old_one(disk, make_cluster):
+def test_a_log_that_does_not_fit_twice_is_copied_only_when_an_operator_has_removed_the_old_one(disk, make_cluster):
     cluster = start_with_disk(make_cluster(CORELOG, CORELOG, controllers=[CORELOG]), disk)
     segments = with_segments(cluster, "large", replicas=[1, 2])
     (disk.path / "filler").write_bytes(bytes(disk.free_bytes() - 2_500_000))
@@ -401,12 +401,11 @@ def test_a_log_that_does_not_fit_twice_is_copied_only_when_an_operator_has_dropp
     cluster[1].start()
     (warning,) = wait_for(lambda: health(cluster[1]).get("log_warnings"), "the warning", 30)
     assert (warning["partition"], warning["kind"]) == ("large-0", "repair")
-    assert all(segment.exists() for segment in segments)
-    replica(cluster[1], "--rebuild", "large-0")
-    wait_for(lambda: "move or drop" in str(health(cluster[1])), lambda: f"the copy waits: {health(cluster[1])}", 30)
-    [stray] = (disk.path / "data").glob("large-0.*-stray")
-    assert len(list(stray.rglob("*.log"))) == len(segments) and not health(cluster[1])["full_log_dirs"]
-    run([CORELOG_BINARY, "stray-logs", "--override", f"log.dirs={disk.path / 'data'}", "--drop", stray])
+    assert "no room" in replica(cluster[1], "--rebuild", "large-0", check=False).err
+    assert all(segment.exists() for segment in segments) and not health(cluster[1])["full_log_dirs"]
+    cluster[1].stop()
+    shutil.rmtree(segments[0].parent)
+    cluster[1].start()
     wait_for_repair(cluster, "large")
     wait_for(lambda: health(cluster[1])["status"] == "ok", lambda: f"no fault is left: {health(cluster[1])}", 30)
 

@@ -7,7 +7,7 @@ import pytest
 
 from harness.cluster import CORELOG as NODE
 from harness.cluster import wait_for
-from harness.logs import delete_records, flip_bit, read
+from harness.logs import delete_records, flip_bit, read, replica
 from harness.observe import ADMIN, metric
 from harness.paths import CORELOG
 from harness.process import free_port, run
@@ -184,6 +184,7 @@ def test_a_follower_waits_rather_than_fill_the_disk_beside_its_truncated_records
     wait_for(lambda: warnings(cluster[1]) == [("t-0", "repair")], lambda: f"the follower waits: {health(cluster[1])}", 60)
     assert cluster.produce("single", [bytes(100_000)]) == 0 and not health(cluster[1])["full_log_dirs"]
     if remedy == "drop":
+        assert replica(cluster[1], "--accept", "t-0", check=False).code == 1 and warnings(cluster[1]) == [("t-0", "repair")]
         stray_logs(cluster[1], "--drop", *data.glob("*-stray"))
     else:
         cluster.ask(21, 2, cluster[2], Topics=[{"Name": "t", "Partitions": [{"PartitionIndex": 0, "Offset": -1}]}], TimeoutMs=1)

@@ -87,6 +87,8 @@ pub struct LogDir {
     health: DirHealth,
     /// Held while the files are written, so that an older state does not follow a newer one. Never taken by a shard.
     writing: Mutex<()>,
+    /// Held from a rebuild's check for room until its log is set aside. Never taken by a shard.
+    pub(crate) rebuild_turn: Mutex<()>,
     /// Nothing new comes into it (`cordoned.log.dirs`).
     cordoned: AtomicBool,
     /// A log in it was not closed cleanly.
@@ -176,6 +178,7 @@ impl LogDir {
             had_foreign_crash,
             health: DirHealth::default(),
             writing: Mutex::default(),
+            rebuild_turn: Mutex::default(),
             cordoned: AtomicBool::new(false),
             unclean: AtomicBool::new(false),
             has_failed_final_sync: AtomicBool::new(false),

@@ -250,7 +250,13 @@ impl LogDirs {
     pub fn discard(&self, id: TopicIdPartition, name: &TopicPartition) -> io::Result<Option<PathBuf>> {
         let Some(dir) = self.of_partition(name) else { return Ok(None) };
         let path = log_path(dir, name);
+        // Two rebuilds must not count on the same room.
+        let turn = locked(&dir.rebuild_turn);
+        if fs::exists(&path) && !self.has_room_to_rebuild(name).unwrap_or(true) {
+            return Err(io::Error::other("another rebuild has taken the room"));
+        }
         let stray = fs::exists(&path).then(|| set_aside_log(&path, name, Cause::Rebuild)).transpose()?;
+        drop(turn);
         locked(&self.losses).insert(id, Loss::All);
         dir.forget(name);
         dir.write_checkpoints()?;

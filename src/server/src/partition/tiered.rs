@@ -100,7 +100,7 @@ impl Partition {
         self.state.borrow().last_stable_offset()
     }
 
-    /// On the leader: gives up the committed records before `offset`, and tells the followers. True if there were any.
+    /// Gives up the committed records before `offset`, and tells any followers. True if there were any.
     pub fn raise_start_offset(&self, offset: Offset) -> bool {
         let offset = offset.min(self.high_watermark());
         let has_moved = self.with_log(|log| log.increment_start_offset(offset));

@@ -29,8 +29,8 @@ struct SetAside {
     is_paused: bool,
     /// When the leader was last asked for its log start offset.
     asked_at: Option<Instant>,
-    /// The leader has deleted records that this log still has. The next fetch tells the log so.
-    is_start_outdated: bool,
+    /// The leader's log starts after this one. A fetch then brings no records, and has the log start again there.
+    is_out_of_range: bool,
 }
 
 /// Shared by all cores.
@@ -65,7 +65,7 @@ impl StrayRoom {
         self.has_any.store(!set_aside.is_empty(), Ordering::Relaxed);
     }
 
-    pub(super) fn is_paused(&self, id: &TopicIdPartition) -> bool {
+    pub(in crate::shard) fn is_paused(&self, id: &TopicIdPartition) -> bool {
         self.set_aside().get(id).is_some_and(|it| it.is_paused)
     }
 }
@@ -83,10 +83,10 @@ pub(in crate::shard) fn must_pause(shard: &Rc<Shard>, partition: &Partition) -> 
     } else if was_paused && !lacks_room {
         shard.shared.log_warnings.clear(WarningKind::Repair, &id);
     }
-    let (fetches_once, now) = (std::mem::take(&mut it.is_start_outdated), shard.now().mono);
+    let (fetches_once, now) = (std::mem::take(&mut it.is_out_of_range), shard.now().mono);
     if lacks_room && !fetches_once && it.asked_at.is_none_or(|at| now.since(at) >= LOG_START_INTERVAL) {
         it.asked_at = Some(now);
-        runtime::spawn_background(check_log_start(shard.clone(), id, partition.start_offset())).detach();
+        runtime::spawn_background(follow_log_start(shard.clone(), id, partition.end_offset())).detach();
     }
     drop(set_aside);
     if !was_measuring {
@@ -103,14 +103,16 @@ pub(in crate::shard) fn must_pause(shard: &Rc<Shard>, partition: &Partition) -> 
 }
 
 /// Retention and DeleteRecords make room, but reach a follower only with a fetch.
-async fn check_log_start(shard: Rc<Shard>, id: TopicIdPartition, start: Offset) {
+async fn follow_log_start(shard: Rc<Shard>, id: TopicIdPartition, end: Offset) {
     let Some(leader) = shard.with_image(|image| image.partition(&id).map(|it| it.leader)) else { return };
-    // A Java leader names its log start offset only beside records.
-    let is_outdated = repair_fetch::fetch(&shard, leader, id, start)
-        .await
-        .is_some_and(|it| Offset(it.log_start_offset) > start || it.error_code == ErrorCode::OffsetOutOfRange.code());
-    if let Some(it) = shard.shared.stray_logs.room.set_aside().get_mut(&id) {
-        it.is_start_outdated = is_outdated;
+    let Some(answer) = repair_fetch::fetch(&shard, leader, id, end).await else { return };
+    let still_leads = shard.with_image(|image| image.partition(&id).is_some_and(|it| it.leader == leader));
+    let Some(partition) = shard.partition(&id).filter(|it| still_leads && it.follows().is_some()) else { return };
+    let start = Offset(answer.log_start_offset);
+    if start > end || answer.error_code == ErrorCode::OffsetOutOfRange.code() {
+        shard.shared.stray_logs.room.set_aside().entry(id).and_modify(|it| it.is_out_of_range = true);
+    } else if answer.error_code == 0 && partition.raise_start_offset(start) {
+        shard.maintenance.checkpoints.schedule(&shard, &partition);
     }
 }
 

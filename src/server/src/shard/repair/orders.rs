@@ -2,6 +2,7 @@
 
 use super::detection::is_only_replica;
 use super::faults::{clear_fault, set_fault};
+use super::steps::NO_ROOM;
 use crate::shard::Shard;
 use crate::shard::maintenance::tombstones::report_difference;
 use crate::shard::replicas::WarningKind;
@@ -35,6 +36,8 @@ pub enum OrderError {
     UnusableLeader,
     #[error("a rebuild needs metadata.version 3.7-IV2 or later")]
     OldMetadataVersion,
+    #[error("{NO_ROOM}")]
+    NoRoom,
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -73,7 +76,7 @@ async fn perform_on_owner(
                 Answer::Records { is_healthy: false, compaction: Some(_), .. } => {
                     return Err(OrderError::UnusableLeader);
                 }
-                Answer::Records { .. } | Answer::Refused => rebuild(&owner, id, &name)?,
+                Answer::Records { .. } | Answer::Refused => rebuild(&owner, id, &name).await?,
             },
         }
         owner.shared.replica_faults.set_order(&id, order);
@@ -88,7 +91,9 @@ async fn accept(shard: &Shard, id: TopicIdPartition) -> Result<(), OrderError> {
     let is_damaged =
         || matches!(shard.shared.replica_faults.get(&id), Some(ReplicaFault::Damaged | ReplicaFault::AwaitingReplica));
     let clear = |kind| shard.shared.log_warnings.clear(kind, &id);
-    let was_refused = shard.shared.replica_faults.get(&id).is_none() && clear(WarningKind::Repair);
+    // A pause for room goes on, and so does its warning.
+    let is_paused = shard.shared.stray_logs.room.is_paused(&id);
+    let was_refused = shard.shared.replica_faults.get(&id).is_none() && !is_paused && clear(WarningKind::Repair);
     if !clear(WarningKind::RecordsLost)
         && !was_refused
         && !is_damaged()
@@ -113,7 +118,11 @@ async fn accept(shard: &Shard, id: TopicIdPartition) -> Result<(), OrderError> {
     Ok(())
 }
 
-fn rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) -> Result<(), OrderError> {
+async fn rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) -> Result<(), OrderError> {
+    let (dirs, rebuilt) = (shard.shared.log_dirs.clone(), name.clone());
+    if !dirs.disk_of(name).run(move || dirs.has_room_to_rebuild(&rebuilt)).await? {
+        return Err(OrderError::NoRoom);
+    }
     if shard.partition(&id).is_some() {
         set_fault(shard, id, name, ReplicaFault::NeedsRebuild, "an operator has ordered a rebuild");
     }

@@ -126,10 +126,11 @@ async fn close(shard: &Rc<Shard>, partition: Rc<Partition>) {
     }
 }
 
+pub(super) const NO_ROOM: &str = "the disk has no room to rebuild the replica beside its old log; free some, or stop the \
+                                  broker and move the replica's directory elsewhere";
+
 /// Whether the log may be set aside now. Tells the operator if it takes an order.
 async fn may_rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition) -> bool {
-    const NO_ROOM: &str = "the disk has no room to rebuild the replica beside its old log; free some, or run \
-                           `corelog replica --rebuild` and drop the stray log";
     const NEEDS_ORDER: &str = "the replica is offline, and a compacted one is not replaced unasked; run \
                                `corelog replica --rebuild`";
     let refuse = |cause: &str| {
@@ -141,13 +142,12 @@ async fn may_rebuild(shard: &Shard, id: TopicIdPartition, name: &TopicPartition)
     let (faults, dirs, rebuilt) = (&shard.shared.replica_faults, shard.shared.log_dirs.clone(), name.clone());
     let is_compacted = || shard.log_config(&shard.topic_config(&shard.image(), &name.topic)).compact;
     match faults.order(&id).filter(|order| *order != ReplicaOrder::Accept) {
-        Some(_) => return true,
-        None if dirs.of_partition(name).is_some_and(|dir| dir.health().is_full()) => return false,
+        _ if dirs.of_partition(name).is_some_and(|dir| dir.health().is_full()) => return false,
         None if faults.get(&id) == Some(ReplicaFault::Closed) && (is_compacted() || !is_dispensable(shard, &id)) => {
             return false;
         }
         None if is_compacted() => return refuse(NEEDS_ORDER),
-        None => {}
+        _ => {}
     }
     let has_room = dirs.disk_of(name).run(move || dirs.has_room_to_rebuild(&rebuilt)).await;
     has_room.is_ok_and(|has_room| has_room || refuse(NO_ROOM))
