@@ -335,7 +335,8 @@ async fn evidence(
         return Some(evidence);
     }
     // An inherited log start offset is no evidence that its records may go.
-    if stray.cause == Cause::Truncation && recovery::is_held(&image) {
+    let may_have_diverged = matches!(stray.cause, Cause::Truncation | Cause::Reassignment);
+    if may_have_diverged && recovery::is_held(&image) {
         return Some(evidence);
     }
     // It does not get in sync while the stray log takes its room.
@@ -353,7 +354,7 @@ async fn evidence(
     if let Some((compared, _)) = known {
         evidence.compared = Some(compared);
     } else {
-        if stray.cause == Cause::Truncation {
+        if may_have_diverged {
             // The remote tier has the records before the local start, but not those that diverged.
             log.files.start = log.replica.log_start;
         }
