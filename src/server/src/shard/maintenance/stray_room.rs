@@ -6,12 +6,10 @@
 use crate::partition::Partition;
 use crate::shard::Shard;
 use crate::shard::replicas::{LogWarnings, WarningKind};
-use crate::shard::replication::repair_fetch;
-use corelog_base::{ErrorCode, Instant, Offset, TopicIdPartition};
+use corelog_base::{Instant, TopicIdPartition};
 use corelog_log::recovery::repair::reserve_bytes;
-use corelog_ring::{fs, runtime};
+use corelog_ring::fs;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -65,13 +63,24 @@ impl StrayRoom {
         self.has_any.store(!set_aside.is_empty(), Ordering::Relaxed);
     }
 
+    /// Whether a paused follower should ask for its leader's log start offset `now`.
+    pub(in crate::shard) fn take_turn_to_ask(&self, id: &TopicIdPartition, now: Instant) -> bool {
+        let is_due = |it: &&mut SetAside| it.asked_at.is_none_or(|at| now.since(at) >= LOG_START_INTERVAL);
+        self.set_aside().get_mut(id).filter(is_due).map(|it| it.asked_at = Some(now)).is_some()
+    }
+
+    /// Lets one fetch through the pause.
+    pub(in crate::shard) fn note_out_of_range(&self, id: TopicIdPartition) {
+        self.set_aside().entry(id).and_modify(|it| it.is_out_of_range = true);
+    }
+
     pub(in crate::shard) fn is_paused(&self, id: &TopicIdPartition) -> bool {
         self.set_aside().get(id).is_some_and(|it| it.is_paused)
     }
 }
 
 /// Whether a follower that is behind has to skip this fetch. Each call measures the free bytes for the next one.
-pub(in crate::shard) fn must_pause(shard: &Rc<Shard>, partition: &Partition) -> bool {
+pub(in crate::shard) fn must_pause(shard: &Shard, partition: &Partition) -> bool {
     let (id, name, room) = (partition.id, &partition.name, &shard.shared.stray_logs.room);
     let mut set_aside = room.has_any.load(Ordering::Relaxed).then(|| room.set_aside());
     let Some(it) = set_aside.as_mut().and_then(|all| all.get_mut(&id)) else { return false };
@@ -83,11 +92,7 @@ pub(in crate::shard) fn must_pause(shard: &Rc<Shard>, partition: &Partition) -> 
     } else if was_paused && !lacks_room {
         shard.shared.log_warnings.clear(WarningKind::Repair, &id);
     }
-    let (fetches_once, now) = (std::mem::take(&mut it.is_out_of_range), shard.now().mono);
-    if lacks_room && !fetches_once && it.asked_at.is_none_or(|at| now.since(at) >= LOG_START_INTERVAL) {
-        it.asked_at = Some(now);
-        runtime::spawn_background(follow_log_start(shard.clone(), id, partition.end_offset())).detach();
-    }
+    let fetches_once = std::mem::take(&mut it.is_out_of_range);
     drop(set_aside);
     if !was_measuring {
         let (shared, dir) = (shard.shared.clone(), partition.with_log(|log| log.shared_dir()));
@@ -100,20 +105,6 @@ pub(in crate::shard) fn must_pause(shard: &Rc<Shard>, partition: &Partition) -> 
         }));
     }
     lacks_room && !fetches_once
-}
-
-/// Retention and DeleteRecords make room, but reach a follower only with a fetch.
-async fn follow_log_start(shard: Rc<Shard>, id: TopicIdPartition, end: Offset) {
-    let Some(leader) = shard.with_image(|image| image.partition(&id).map(|it| it.leader)) else { return };
-    let Some(answer) = repair_fetch::fetch(&shard, leader, id, end).await else { return };
-    let still_leads = shard.with_image(|image| image.partition(&id).is_some_and(|it| it.leader == leader));
-    let Some(partition) = shard.partition(&id).filter(|it| still_leads && it.follows().is_some()) else { return };
-    let start = Offset(answer.log_start_offset);
-    if start > end || answer.error_code == ErrorCode::OffsetOutOfRange.code() {
-        shard.shared.stray_logs.room.set_aside().entry(id).and_modify(|it| it.is_out_of_range = true);
-    } else if answer.error_code == 0 && partition.raise_start_offset(start) {
-        shard.maintenance.checkpoints.schedule(&shard, &partition);
-    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,6 @@ use super::{by_topic, pipelined_fetches};
 use crate::shard::Shard;
 use crate::shard::cluster::{broker_connection, broker_node};
 use crate::shard::maintenance::flush::flush;
-use crate::shard::maintenance::stray_room;
 use corelog_base::local::Event;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use corelog_cluster::peer::Connection;
@@ -253,7 +252,10 @@ pub(super) fn next_position(shard: &Rc<Shard>, id: &TopicIdPartition) -> Result<
     {
         return Err(time.min(THROTTLE_WAIT_MAX));
     }
-    if partition.follower_lag() != Some(0) && !is_in_isr(shard, id) && stray_room::must_pause(shard, &partition) {
+    if partition.follower_lag() != Some(0)
+        && !is_in_isr(shard, id)
+        && super::paused_follower::skips_fetch(shard, &partition)
+    {
         return Err(THROTTLE_WAIT_MAX);
     }
     let position = partition.fetch_position().ok_or(SHORT_POLL)?;

@@ -9,6 +9,7 @@ mod follower_pipeline;
 mod follower_reads;
 mod follower_session;
 mod gaps;
+mod paused_follower;
 mod pipelined_fetches;
 mod remote_restart;
 mod remote_resume;
