@@ -16,6 +16,8 @@ EXPIRY, SUBSCRIPTION_ID, SESSION_EXPIRY, WILL_DELAY, RECEIVE_MAXIMUM, ALIAS, PAC
 
 def listen(broker, *schemes):
     """Gives the broker a listener for each scheme. `broker.mqtt` has their ports."""
+    # Records from `console.produce` have old timestamps, which the first check of retention would delete.
+    broker.properties.setdefault("log.retention.ms", "-1")
     broker.mqtt = {scheme: free_port() for scheme in schemes or ("mqtt",)}
     broker.properties["corelog.mqtt.listener"] = ",".join(f"{scheme}://127.0.0.1:{port}" for scheme, port in broker.mqtt.items())
     return broker

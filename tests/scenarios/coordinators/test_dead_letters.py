@@ -25,6 +25,8 @@ REJECTED, EXHAUSTED = "Offset rejected by client.", "Offset delivery count excee
 @pytest.fixture(scope="module")
 def cluster(module_clusters):
     quick = {"group.share.heartbeat.interval.ms": 200, "group.share.min.heartbeat.interval.ms": 200}
+    # `produce` writes old timestamps, which the first check of retention would delete.
+    quick["log.retention.ms"] = -1
     made = module_clusters(CORELOG, CORELOG, JAVA, controllers=[CORELOG], errors_deadletterqueue_auto_create_topics_enable="true", **quick).start()
     assert ours("features", "--bootstrap-server", made.address, "upgrade", "--release-version", "4.4").code == 0
     return made
