@@ -31,6 +31,11 @@ pub fn is_held(image: &MetadataImage) -> bool {
     image.config_value(ResourceType::Broker, "", HOLD_KEY).is_some()
 }
 
+/// Whether there has been a recovery, accepted or not. It looks at every topic.
+pub fn is_recovered(image: &MetadataImage) -> bool {
+    is_held(image) || image.topics().filter_map(|topic| topic.partition(0)).any(|it| it.leader_epoch.0 >= EPOCH_STEP)
+}
+
 pub fn is_read_only_copy(image: &MetadataImage) -> bool {
     image.config_value(ResourceType::Broker, "", READ_ONLY_KEY).is_some()
 }

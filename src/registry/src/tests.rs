@@ -46,7 +46,7 @@ impl Topic {
         let scope = &change.authorized_scope(&self.image, &SuperUser)?;
         let decision = Budget::run_within(steps, |budget| {
             Decider {
-                is_recovery_held: false,
+                is_recovered: false,
                 now: corelog_base::TimestampMs(0),
                 image: &self.image,
                 rights: &SuperUser,

@@ -139,6 +139,24 @@ def test_no_restore_of_a_backup_gives_an_id_or_a_leader_epoch_again(make_node, t
     assert min(second for second, _ in schemas[1:]) >= first + 100_000 and schemas[1] != schemas[2]
 
 
+def test_a_restored_backup_gets_the_later_schemas_and_none_of_the_later_deletions(make_node, root, tmp_path):
+    node = started(make_node(**REGISTRY))
+    topic, registry = Topic(node, "t").write(10).wait_until_remote(), Registry(node.broker)
+    first = registry.register("first", record("first"))
+    backup = back_up(node, tmp_path / "backup")
+    registry.register("removed", record("removed"))
+    for path in ("first", "first?permanent=true", "removed", "removed?permanent=true"):
+        registry(f"DELETE /subjects/{path}")
+    later = registry.register("later", record("later"))
+    wait_for_catalog(root, b"later")
+    assert restore(node, backup, "--take-ownership").code == 0
+    same_topic(topic, started(node))
+    registry = Registry(node.broker)
+    assert registry.register("new", record("new")) >= later + 100_000
+    assert registry("GET /subjects") == ["first", "later", "new"]
+    assert [registry(f"GET /subjects/{name}/versions/1")["id"] for name in ("first", "later")] == [first, later]
+
+
 def test_a_transactional_id_commits_after_the_transactions_that_only_the_store_has(make_node, tmp_path):
     def commit(value):
         producer = Producer({"bootstrap.servers": node.broker.address, "transactional.id": "app"})
@@ -159,11 +177,14 @@ def test_a_transactional_id_commits_after_the_transactions_that_only_the_store_h
     commit(b"new")
 
 
-def test_a_registry_that_is_younger_than_the_backup_gives_no_id_again(make_node, tmp_path):
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_a_registry_that_is_younger_than_the_backup_gives_no_id_again(make_node, tmp_path, is_accepted):
     node = started(make_node())
     Topic(node, "t", **LOCAL).write(5)
     assert restore(node, back_up(node, tmp_path / "backup"), "--take-ownership").code == 0
     node.broker.start(**REGISTRY)
+    if is_accepted:
+        wait_for(lambda: accept("accept", node.broker).code == 0, "the end of the hold")
     first, second = (Registry(node.broker).register(name, record(name)) for name in ("first", "second"))
     assert first > 100_000 and second == first + 1
 

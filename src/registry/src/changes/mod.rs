@@ -114,7 +114,7 @@ pub(crate) struct Decider<'a> {
     pub bytes_max: usize,
     /// The current leader epoch of `_schemas`.
     pub epoch: LeaderEpoch,
-    pub is_recovery_held: bool,
+    pub is_recovered: bool,
     pub now: TimestampMs,
 }
 

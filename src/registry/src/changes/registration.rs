@@ -157,7 +157,7 @@ impl<'a> Decider<'a> {
         }
         let id = self.image.context(self.context()).map(|context| context.to_owned()).unwrap_or_default().next_id(
             self.epoch,
-            self.is_recovery_held,
+            self.is_recovered,
             self.now,
         );
         let id = id.ok_or_else(|| not_permitted(format!("The context '{}' has no ids left.", self.context())))?;

@@ -90,9 +90,9 @@ pub(crate) struct Context {
 
 impl Context {
     /// The id of a new schema in leader epoch `current`, which shows whether a recovery has come in between.
-    /// A topic that was created after the recovery does not show it, so there the hold tells.
-    pub fn next_id(&self, current: LeaderEpoch, is_recovery_held: bool, now: TimestampMs) -> Option<i32> {
-        let skips = is_inherited(self.id_epoch, current) || (is_recovery_held && self.highest_id == 0);
+    /// A topic that was created after the recovery does not show it, so there `is_recovered` does.
+    pub fn next_id(&self, current: LeaderEpoch, is_recovered: bool, now: TimestampMs) -> Option<i32> {
+        let skips = is_inherited(self.id_epoch, current) || (is_recovered && self.highest_id == 0);
         self.highest_id.checked_add(if skips { skipped_ids(now) } else { 1 })
     }
 }

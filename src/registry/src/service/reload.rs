@@ -1,5 +1,5 @@
-//! Brings `_schemas` back from its copy in the object store when all its replicas have lost their disks. Tiered records still
-//! name those schemas' ids, so no other schema may get one.
+//! Completes `_schemas` from its copy in the object store, when all its replicas have lost their disks or are from a backup.
+//! Tiered records still name those schemas' ids, so consumers need them, and no other schema may get one.
 
 use super::topic::{self, unless_changed};
 use super::writer::batches;
@@ -7,17 +7,19 @@ use super::{Registry, after};
 use crate::TOPIC;
 use crate::error::{Error, Result, code};
 use crate::image::Image;
-use crate::records::Record;
+use crate::records::{Key, Record};
 use bytes::Bytes;
 use corelog_base::{Instant, Offset, TimestampMs};
 use corelog_cluster::peer::before;
 use corelog_cluster::peer::leader::Leader;
+use corelog_metadata::recovery::{is_held, is_inherited};
 use corelog_record::FetchedBatches;
 use corelog_remote_storage::catalog::{self, Series, Subject};
 use corelog_remote_storage::{ErrorKind, OBJECT_BYTES_MAX};
 use corelog_ring::runtime;
 use corelog_server::local::FencedAppend;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,14 +44,24 @@ impl Registry {
     }
 
     async fn catch_up_and_reload(self: &Rc<Self>, partition: &Leader) -> Result<bool> {
-        let end = self.catch_up().await?.next_offset;
-        self.reload_if_lost(partition, end, after(ATTEMPT_TIMEOUT)).await
+        let image = self.catch_up().await?;
+        self.reload_if_lost(partition, image, after(ATTEMPT_TIMEOUT)).await
     }
 
-    /// For the leader, whose log ends at `end`. True if it has appended the copy.
-    pub(super) async fn reload_if_lost(&self, partition: &Leader, end: Offset, deadline: Instant) -> Result<bool> {
-        // A replica gets a new disk only with an election.
-        let Some(storage) = self.node.remote_storage().filter(|_| end == Offset::ZERO && partition.epoch.0 > 0) else {
+    /// For the leader, whose whole log is in `image`. True if it has appended records.
+    pub(super) async fn reload_if_lost(
+        &self,
+        partition: &Leader,
+        image: Arc<Image>,
+        deadline: Instant,
+    ) -> Result<bool> {
+        let end = image.next_offset;
+        let may_be_behind = match image.last_epoch {
+            Some(epoch) => is_inherited(epoch, partition.epoch) && self.node.with_image(is_held),
+            // A replica gets a new disk only with an election.
+            None => end == Offset::ZERO && partition.epoch.0 > 0,
+        };
+        let Some(storage) = self.node.remote_storage().filter(|_| may_be_behind) else {
             return Ok(false);
         };
         let objects = Series::new(Subject::Schemas { topic_id: partition.id.topic_id }).objects();
@@ -62,15 +74,14 @@ impl Registry {
         };
         let bytes_max = usize::try_from(self.client.topic_config(TOPIC).max_message_bytes).unwrap_or(0);
         let now = self.node.now().wall;
-        let batches =
-            runtime::blocking_for_requests(move || batches(&with_skipped_ids(records_of(copy)?, now), bytes_max, now))
-                .await?;
+        let plan = move || batches(&records_to_append(&image, records_of(copy)?, now), bytes_max, now);
+        let batches = runtime::blocking_for_requests(plan).await?;
         if batches.is_empty() {
             return Ok(false);
         }
         let append = FencedAppend { id: partition.id, epoch: partition.epoch, end, batches, deadline };
         self.node.append_fenced(append).await.map_err(failed)?;
-        tracing::warn!("{TOPIC} was empty; loaded its copy from the object store");
+        tracing::warn!("{TOPIC} was empty or restored; added what it lacked of its copy in the object store");
         Ok(true)
     }
 }
@@ -78,26 +89,40 @@ impl Registry {
 fn failed(cause: impl std::fmt::Display) -> Error {
     Error::new(
         code::STORE_FAILED,
-        format!("{TOPIC} is empty, and its copy in the object store cannot be loaded: {cause}."),
+        format!("{TOPIC} is empty or restored, and its copy in the object store cannot be loaded: {cause}."),
     )
 }
 
-/// Records may name schemas that are newer than the copy.
-fn with_skipped_ids(mut records: Vec<Record>, now: TimestampMs) -> Vec<Record> {
-    let mut image = Image::default();
-    for (offset, record) in (0..).zip(&records) {
-        image.apply(Offset(offset), Some(record.key.as_ref()), record.value.as_deref());
+/// An empty log gets the whole copy. A restored one gets only the later versions: its operator may want to undo other changes.
+fn records_to_append(own: &Image, copy: Vec<(Offset, Record)>, now: TimestampMs) -> Vec<Record> {
+    let mut stored = Image::default();
+    copy.iter().for_each(|(offset, it)| stored.apply(*offset, Some(&it.key), it.value.as_deref()));
+    let is_needed = |(offset, record): &(Offset, Record)| match Key::parse(&record.key).ok().and_then(|it| it.key) {
+        _ if own.next_offset == Offset::ZERO => true,
+        _ if *offset < own.next_offset || record.value.is_none() => false,
+        Some(Key::Schema(subject, number)) => {
+            let has_version = |image: &Image| image.subject(&subject).is_some_and(|it| it.version(number).is_some());
+            has_version(&stored) && !has_version(own)
+        }
+        Some(Key::Context(name)) => own.context(&name).is_none(),
+        _ => false,
+    };
+    let mut records = Vec::from_iter(copy.into_iter().filter(is_needed).map(|(_, record)| record));
+    let mut merged = own.clone();
+    for (offset, record) in (own.next_offset.0..).zip(&records) {
+        merged.apply(Offset(offset), Some(&record.key), record.value.as_deref());
     }
-    records.extend((!records.is_empty()).then(|| image.skip_ids_record(now)));
+    // Records may name schemas that are newer than the copy.
+    records.extend((own.next_offset > Offset::ZERO || !records.is_empty()).then(|| merged.skip_ids_record(now)));
     records
 }
 
-fn records_of(copy: Bytes) -> Result<Vec<Record>> {
+fn records_of(copy: Bytes) -> Result<Vec<(Offset, Record)>> {
     let mut records = Vec::new();
     for batch in FetchedBatches::new(copy, Offset::ZERO, OBJECT_BYTES_MAX) {
         let read = batch.and_then(|batch| {
-            batch.for_each_record(&mut |_, it| {
-                records.extend(it.key.map(|key| Record { key: key.into(), value: it.value.map(Vec::from) }));
+            batch.for_each_record(&mut |offset, it| {
+                records.extend(it.key.map(|key| (offset, Record { key: key.into(), value: it.value.map(Vec::from) })));
             })
         });
         read.map_err(failed)?;

@@ -99,7 +99,7 @@ impl Registry {
                     scope: &scope,
                     bytes_max: 0,
                     epoch: LeaderEpoch(0),
-                    is_recovery_held: false,
+                    is_recovered: false,
                     now: TimestampMs(0),
                 }
                 .registered(request, *normalize)
@@ -168,7 +168,7 @@ impl Registry {
             return Err(no_leader("was deleted"));
         }
         let (scope, end) = (change.authorized_scope(&image, caller)?, image.next_offset);
-        if self.reload_if_lost(&partition, end, deadline).await.map_err(Failure::Retriable)? {
+        if self.reload_if_lost(&partition, image.clone(), deadline).await.map_err(Failure::Retriable)? {
             return Err(no_leader("is being loaded"));
         }
         let audit = |event, result: &str, details| caller.audit(event, ("SUBJECT", &scope), result, details);
@@ -207,20 +207,12 @@ impl Registry {
             usize::try_from(self.client.topic_config(TOPIC).max_message_bytes).unwrap_or(0),
             self.node.now().wall,
         );
-        let is_recovery_held = self.node.with_image(corelog_metadata::recovery::is_held);
+        let metadata = self.node.image();
         let decide = move || {
+            let is_recovered = corelog_metadata::recovery::is_recovered(&metadata);
             let mut decision = caller.timed(|budget| {
-                Decider {
-                    image: &image,
-                    rights: &caller,
-                    budget,
-                    scope: &scope,
-                    bytes_max,
-                    epoch,
-                    is_recovery_held,
-                    now,
-                }
-                .decide(&change)
+                Decider { image: &image, rights: &caller, budget, scope: &scope, bytes_max, epoch, is_recovered, now }
+                    .decide(&change)
             })?;
             let batches = batches(&std::mem::take(&mut decision.records), batch_bytes_max, now)?;
             Ok((decision, batches))
