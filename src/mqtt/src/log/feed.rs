@@ -111,11 +111,11 @@ impl Feed {
             let awaited = match self.start {
                 Start::State => Awaited::All,
                 Start::End if self.has_synced() => Awaited::Responsive,
-                Start::End => Awaited::Led,
+                Start::End => Awaited::WithLeader,
             };
             let ends = high_watermarks(&self.context, &partitions, awaited).await?;
             let known = Vec::from_iter(ends.iter().filter_map(|(id, (offset, epoch))| Some((*id, (*offset)?, *epoch))));
-            if awaited == Awaited::Led {
+            if awaited == Awaited::WithLeader {
                 let epoch_of = |it: &Leader| match ends.get(&it.id) {
                     Some((Some(_), epoch)) => *epoch,
                     // Its leader has committed nothing yet.

@@ -153,7 +153,7 @@ pub async fn offsets_at(
 pub(super) enum Awaited {
     All,
     /// Those with a leader. One that still cannot tell after [`PARTITION_PATIENCE`], as below its minimum ISR, gives `None`.
-    Led,
+    WithLeader,
     /// The same, but one whose leader does not answer by then gives `None` too.
     Responsive,
 }
@@ -169,7 +169,7 @@ pub(super) async fn high_watermarks(
         let listing = list_results(context, led, OffsetSpec::HighWatermark);
         let results = match awaited {
             Awaited::Responsive => within(PARTITION_PATIENCE, listing).await.unwrap_or_default(),
-            Awaited::All | Awaited::Led => listing.await,
+            Awaited::All | Awaited::WithLeader => listing.await,
         };
         let is_late = awaited != Awaited::All && clock::mono() >= deadline;
         let end_of = |leader: &Leader| match results.get(&leader.id) {

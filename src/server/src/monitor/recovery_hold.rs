@@ -20,7 +20,7 @@ impl Monitor<'_> {
         self.0.with_image(is_held).then_some(())?;
         let held = within(HEALTH_TIMEOUT, held_logs(self.0, false)).await;
         let bytes = held.as_ref().map(|logs| logs.iter().map(|log| log.bytes).sum());
-        let has_deleted_for_space = self.0.shared.has_hold_given_way.load(Ordering::Relaxed);
+        let has_deleted_for_space = self.0.shared.has_deleted_held_records.load(Ordering::Relaxed);
         Some(RecoveryHold { logs: held.map(|logs| logs.len()), bytes, has_deleted_for_space })
     }
 }

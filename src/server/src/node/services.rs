@@ -107,7 +107,7 @@ impl Server {
             has_controller_refused: Default::default(),
             refuses_connections: false.into(),
             fill_rates: Default::default(),
-            has_hold_given_way: false.into(),
+            has_deleted_held_records: false.into(),
             session_renewed: Default::default(),
             last_isolated: Default::default(),
             request_budget: RequestBudget::new(request_memory),

@@ -75,7 +75,7 @@ pub struct SharedServices {
     /// How fast the log directories fill.
     pub fill_rates: Arc<FillRates>,
     /// Retention has deleted records of a recovery that was not accepted, because a disk was about to fill.
-    pub has_hold_given_way: AtomicBool,
+    pub has_deleted_held_records: AtomicBool,
     /// Logs that serve, but need an operator.
     pub log_warnings: LogWarnings,
     /// What compaction keeps for replicas that are out of sync.

@@ -37,7 +37,7 @@ pub(super) async fn spares(shard: &Shard, partition: &Partition) -> bool {
     if !dir.health().is_full() && !is_about_to_fill(shard, partition, dir.path()).await {
         return true;
     }
-    shard.shared.has_hold_given_way.store(true, Ordering::Relaxed);
+    shard.shared.has_deleted_held_records.store(true, Ordering::Relaxed);
     tracing::warn!(
         topic = %partition.name.topic, partition = %partition.name,
         "the disk is about to fill, so retention deletes recovered records although the recovery is not accepted"

@@ -214,7 +214,7 @@ pub(in crate::shard) async fn look_at_ages(shard: &Rc<Shard>, partition: &Rc<Par
 
 async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpointed_start: Offset) -> io::Result<()> {
     let is_spared = partition.expired(shard.now()).is_some() && recovery_hold::spares(shard, partition).await;
-    let has_hold_given_way = !is_spared && recovery_hold::holds_local_segments(shard, partition);
+    let overrides_hold = !is_spared && recovery_hold::holds_local_segments(shard, partition);
     let now = shard.now();
     let Some(expired) = partition.expired(now) else { return Ok(()) };
     // A round that loses a segment has to begin again, and might never end.
@@ -243,8 +243,7 @@ async fn delete_expired(shard: &Rc<Shard>, partition: &Rc<Partition>, checkpoint
     let first = partition.first_segment();
     let mut renamed = partition.disk().run(move || removed.mark_deleted()).await?;
     note_first_segment(shard, partition, first).await?;
-    let delay =
-        if is_full || has_hold_given_way { Duration::ZERO } else { Duration::from_millis(delay_ms.unsigned_abs()) };
+    let delay = if is_full || overrides_hold { Duration::ZERO } else { Duration::from_millis(delay_ms.unsigned_abs()) };
     shard.maintenance.checkpoints.schedule_and_remove(shard, partition, take_deletion_evidence(&mut renamed), delay);
     remove_after(renamed, delay);
     Ok(())

@@ -64,7 +64,7 @@ impl StrayRoom {
     }
 
     /// Whether a paused follower should ask for its leader's log start offset `now`.
-    pub(in crate::shard) fn take_turn_to_ask(&self, id: &TopicIdPartition, now: Instant) -> bool {
+    pub(in crate::shard) fn start_log_start_query(&self, id: &TopicIdPartition, now: Instant) -> bool {
         let is_due = |it: &&mut SetAside| it.asked_at.is_none_or(|at| now.since(at) >= LOG_START_INTERVAL);
         self.set_aside().get_mut(id).filter(is_due).map(|it| it.asked_at = Some(now)).is_some()
     }

@@ -12,7 +12,7 @@ use std::rc::Rc;
 /// Whether a follower that is behind has to skip this fetch.
 pub(super) fn skips_fetch(shard: &Rc<Shard>, partition: &Partition) -> bool {
     let is_paused = stray_room::must_pause(shard, partition);
-    if is_paused && shard.shared.stray_logs.room.take_turn_to_ask(&partition.id, shard.now().mono) {
+    if is_paused && shard.shared.stray_logs.room.start_log_start_query(&partition.id, shard.now().mono) {
         runtime::spawn_background(follow_log_start(shard.clone(), partition.id, partition.end_offset())).detach();
     }
     is_paused
