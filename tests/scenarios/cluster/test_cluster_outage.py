@@ -94,6 +94,20 @@ def test_an_outage_loses_only_what_every_replica_has_lost(make_cluster, has_elr)
         assert_holds(cluster, topic, written[topic][: max(counts)])
 
 
+def test_a_wrong_leader_epoch_does_not_elect_a_stale_replica(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], **QUICK).start()
+    create(cluster, "t", min_insync_replicas=2)
+    cluster[3].stop()
+    (cluster[3].partition_dir("t") / "leader-epoch-checkpoint").write_text("0\n1\n4 0\n")
+    write(cluster, "t", RECORDS)
+    kill(cluster[1], cluster[2])
+    cluster[3].start()
+    assert_waits(cluster, [1, 2], "t")
+    cluster.start()
+    assert cluster.wait_for_leader("t") is not cluster[3]
+    wait_for(lambda: cluster.high_watermark("t") == 2 * RECORDS, "all records are committed", 30)
+
+
 def test_replaced_disks_that_return_first_wait_for_the_one_with_records(cluster):
     topics = {"replaced": {}, "replaced-unclean": {"unclean_leader_election_enable": "true"}}
     written = {topic: create(cluster, topic, min_insync_replicas=2, **more) for topic, more in topics.items()}

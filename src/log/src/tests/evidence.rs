@@ -453,6 +453,36 @@ fn a_repair_takes_an_empty_segment_for_a_missing_one_unless_compaction_emptied_i
 }
 
 #[test]
+fn a_wrong_bit_in_the_last_batch_or_the_epoch_checkpoint_does_not_advance_the_confirmed_end() {
+    let config = LogConfig { compact: true, index_interval_bytes: 200, ..LogConfig::default() };
+    // Nothing, the base offset, the batch's leader epoch, the checkpoint's.
+    for (count, byte) in [3, 100].into_iter().flat_map(|it| [None, Some(6), Some(15), Some(4)].map(|byte| (it, byte))) {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), &config, CLEAN);
+        for _ in 0..count {
+            let mut builder = corelog_record::BatchBuilder::new(Offset::ZERO);
+            builder.append(TimestampMs(NOW_MS), Some(b"key"), Some(b"value"), &[]);
+            append(&mut log, builder.build());
+        }
+        let (path, end) = (log.file_of(Offset::ZERO), (log.end_epoch(), log.end_offset()));
+        log.close().unwrap();
+        let last_batch = fs::read(&path).unwrap().len() / count * (count - 1);
+        let damaged = match byte {
+            Some(4) => Some((path.with_file_name(LEADER_EPOCH_CHECKPOINT), 4, CLEAN)),
+            byte => byte.map(|byte| (path, last_batch + byte, Recovery::From(Offset::ZERO))),
+        };
+        if let Some((path, at, _)) = &damaged {
+            let mut bytes = fs::read(path).unwrap();
+            bytes[*at] ^= 4;
+            fs::write(path, bytes).unwrap();
+        }
+        let log = open(dir.path(), &config, damaged.map_or(CLEAN, |(.., recovery)| recovery));
+        assert_eq!(byte.is_none(), (log.end_epoch(), log.end_offset()) == end, "{count} batches, byte {byte:?}");
+        assert_eq!(log.end_check().unwrap().run().unwrap(), end, "{count} batches, byte {byte:?}");
+    }
+}
+
+#[test]
 fn a_batch_with_too_high_an_offset_does_not_look_like_the_end_of_the_log() {
     // In the base offset, and in the last offset delta.
     for byte in [6, 25] {

@@ -5,6 +5,7 @@ use super::Member;
 use crate::shard::{Shard, ShardIndex, repair};
 use corelog_base::local::{Event, join_all};
 use corelog_base::{LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition};
+use corelog_cluster::peer::before;
 use corelog_config::failover::METADATA_WAIT_MIN;
 use corelog_protocol::messages::extended::broker_heartbeat_request::ReplicaLogEnd;
 use corelog_protocol::messages::extended::broker_heartbeat_response::WantedLogEnd;
@@ -17,6 +18,8 @@ use std::time::Duration;
 
 /// The least time between the extra heartbeats that changes of the metadata cause.
 const PROMPT_INTERVAL: Duration = Duration::from_millis(100);
+/// An election waits no longer for the reads of one core.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// In place of the end of a log that is not open.
 const NO_LOG: (LeaderEpoch, Offset) = (LeaderEpoch::UNKNOWN, Offset(-1));
 
@@ -96,10 +99,34 @@ async fn ask_cores(shard: &Rc<Shard>, questions: Vec<WantedLogEnd>) -> Vec<Repli
     }
     let calls = by_core.into_iter().map(|(core, questions)| {
         shard.call(ShardIndex(core), move |shard| async move {
-            questions.iter().filter_map(|question| answer(&shard, question)).collect::<Vec<_>>()
+            let mut answers = Vec::from_iter(questions.iter().filter_map(|question| answer(&shard, question)));
+            before(shard.now().mono.plus(CONFIRMATION_TIMEOUT), confirm_stale_ends(&shard, &mut answers)).await;
+            answers
         })
     });
     join_all(calls.collect()).await.into_iter().flatten().flatten().collect()
+}
+
+/// A replica that had left the ISR must not beat the others by a field that no checksum covers.
+async fn confirm_stale_ends(shard: &Shard, answers: &mut [ReplicaLogEnd]) {
+    let node = shard.shared.identity.node_id;
+    for answer in answers {
+        let id = TopicIdPartition { topic_id: answer.topic_id, partition: answer.partition_index };
+        let is_stale = shard.with_image(|image| {
+            image
+                .partition(&id)
+                .is_some_and(|it| !it.isr.iter().chain(&it.elr).chain(&it.last_known_elr).any(|id| *id == node))
+        });
+        let check = shard.partition(&id).filter(|_| is_stale).and_then(|partition| {
+            let check = partition.with_log(|log| log.end_check().filter(|_| !log.health().is_hung()))?;
+            Some((partition.disk(), check))
+        });
+        if let Some((disk, check)) = check
+            && let Ok((epoch, end)) = disk.run(move || check.run()).await
+        {
+            (answer.last_epoch, answer.end_offset) = (epoch.0.min(answer.last_epoch), end.0.min(answer.end_offset));
+        }
+    }
 }
 
 /// `None` unless the replica is in the state that the question names.
