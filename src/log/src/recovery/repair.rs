@@ -494,6 +494,11 @@ impl SegmentRepair {
         Ok(Some(replacement))
     }
 
+    /// Whether the survey found bytes beyond those that the log knows of, which no repair replaces.
+    pub fn has_unknown_bytes(&self) -> bool {
+        self.found_len > self.segment.written.size.into()
+    }
+
     /// Removes what was written for the new segment.
     pub fn abandon(&mut self) -> io::Result<()> {
         self.lost_aborts = None;

@@ -472,8 +472,9 @@ impl Repairer {
 
     async fn replace(&self, segment: &Segment) -> Result<(), Obstacle> {
         let earlier = self.partition()?.with_log(|log| log.segments_before(&locked(segment)));
-        let replacement =
-            self.on(segment, move |segment| segment.finish(&earlier)).await?.ok_or(Obstacle::Temporary)?;
+        let is_lasting = locked(segment).has_unknown_bytes() && !self.replicas().0.is_empty();
+        let obstacle = if is_lasting { Obstacle::NeedsRebuild } else { Obstacle::Temporary };
+        let replacement = self.on(segment, move |segment| segment.finish(&earlier)).await?.ok_or(obstacle)?;
         let partition = self.partition()?;
         let removable = partition.replace_segments(replacement).await.map_err(|error| self.fail(&partition, &error))?;
         remove_after(removable.ok_or(Obstacle::Temporary)?, Duration::ZERO);
