@@ -249,6 +249,13 @@ pub struct TransactionConfig {
 const LIVE_BROKERS: i16 = 1;
 
 impl Config {
+    /// Whether MQTT, the registry or the admin listener has TLS. They use the broker's key store unless they have their own.
+    pub fn services_use_tls(&self) -> bool {
+        self.mqtt.iter().flat_map(|it| &it.listeners).any(|it| it.uses_tls)
+            || super::registry::RegistryConfig::of(&self.settings).tls.is_some()
+            || super::admin_access::AdminAccess::of(&self.settings).tls.is_some()
+    }
+
     /// A node without a properties file and with these overrides, as `corelog --override k=v` makes it.
     pub fn from_overrides(overrides: &[(&str, &str)]) -> Result<Self, super::ConfigError> {
         let overrides = overrides.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();

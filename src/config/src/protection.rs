@@ -203,7 +203,8 @@ impl<'a> Node<'a> {
             (&[CLIENT_AUTH, "ssl.keystore.location", "ssl.keystore.key"][..], Layer::Tls, "SSL or SASL_SSL"),
             (&["sasl.enabled.mechanisms"], Layer::Sasl, "SASL_PLAINTEXT or SASL_SSL"),
         ] {
-            let unused = keys.iter().filter(|key| is_set(key) && !self.has(layer));
+            let is_for_services = |key: &str| key.starts_with("ssl.keystore.") && self.config.services_use_tls();
+            let unused = keys.iter().filter(|key| is_set(key) && !self.has(layer) && !is_for_services(key));
             warnings.extend(unused.map(|key| format!("{key} has no effect: no listener is {protocols}")));
         }
         for (name, _) in self.listeners.iter().filter(|(_, protocol)| *protocol == SecurityProtocol::SaslSsl) {

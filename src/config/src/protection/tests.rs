@@ -78,6 +78,14 @@ fn a_key_that_takes_no_protection_away_is_accepted() {
 }
 
 #[test]
+fn a_key_store_that_only_a_service_uses_is_no_warning() {
+    for service in ["corelog.mqtt.listeners=mqtts://a:2", "corelog.admin.ssl.enable=true"] {
+        let warnings = config(&format!("{OPEN} ssl.keystore.location=/a {service}")).unwrap().warnings;
+        assert!(warnings.is_empty(), "{service}: {warnings:?}");
+    }
+}
+
+#[test]
 fn a_key_that_kafka_ignores_too_is_a_warning() {
     for (node, property, warning) in [
         (OPEN, "ssl.client.auth=required", "ssl.client.auth has no effect: no listener is SSL"),

@@ -34,6 +34,7 @@ pub async fn load_certificates(shard: &Rc<Shard>) -> Result<(), CertificateError
     let unused = ["ssl.keystore.location", "ssl.keystore.key"].into_iter().find(|key| config.settings.is_given(key));
     if let Some(key) = unused.filter(|_| {
         !shard.is_controller()
+            && !config.services_use_tls()
             && shard.shared.outbound.controllers.tls().is_none()
             && !config.listeners.broker.iter().any(|one| one.protocol.uses_tls())
     }) {
