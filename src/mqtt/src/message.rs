@@ -40,7 +40,8 @@ pub struct Message {
     pub properties: Bytes,
     pub qos: Qos,
     pub retain: bool,
-    /// Its publisher may have to be [verified](Publisher::verified). A retained message gets a checksum in any case.
+    /// Its publisher may have to be [verified](Publisher::verified). A message that is retained, expires or has QoS 0
+    /// gets a checksum in any case.
     pub needs_checksum: bool,
     pub expires_at: Option<TimestampMs>,
     /// Of a retained copy: its publisher's earlier messages are before this offset, and its own record is not.
@@ -66,10 +67,7 @@ impl<'a> Publisher<'a> {
 
     /// As [`Self::of`], if the listener has written these headers for this record.
     pub fn verified(record: &Record<'a>, may_lack_checksum: bool) -> Option<Self> {
-        let is_right = |stored: &[u8]| {
-            stored == checksum(record.key.unwrap_or_default(), record.value.unwrap_or_default()).as_bytes()
-        };
-        Self::of(record).filter(|_| header(record, CHECKSUM).map_or(may_lack_checksum, is_right))
+        Self::of(record).filter(|_| checksum_matches(record).unwrap_or(may_lack_checksum))
     }
 
     /// What the headers say. `None` if they name no client.
@@ -81,6 +79,12 @@ impl<'a> Publisher<'a> {
 /// The value of a record's first header of this name.
 pub fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
     record.headers.iter().find(|(it, _)| *it == name.as_bytes())?.1
+}
+
+/// `None` if the record has no checksum.
+fn checksum_matches(record: &Record<'_>) -> Option<bool> {
+    let stored = header(record, CHECKSUM)?;
+    Some(stored == checksum(record.key.unwrap_or_default(), record.value.unwrap_or_default()).as_bytes())
 }
 
 fn checksum(key: &[u8], value: &[u8]) -> String {
@@ -138,7 +142,15 @@ impl Message {
                 }
             }
         }
+        // A Kafka client has passed on the headers of another message.
+        if message.may_be_dropped() && checksum_matches(record) == Some(false) {
+            (message.qos, message.expires_at) = (message.qos.max(Qos::AtLeastOnce), None);
+        }
         Self { properties: properties.into(), ..message }
+    }
+
+    fn may_be_dropped(&self) -> bool {
+        self.qos == Qos::AtMostOnce || self.expires_at.is_some()
     }
 
     /// Calls `write` with the headers of its record.
@@ -153,7 +165,8 @@ impl Message {
             .follows
             .as_deref()
             .map(|(id, at)| [&id.topic_id.0[..], &id.partition.to_be_bytes(), &at.0.to_be_bytes()].concat());
-        let checksum = (self.needs_checksum || self.retain).then(|| checksum(self.topic.as_bytes(), &self.payload));
+        let needs_checksum = self.needs_checksum || self.retain || self.may_be_dropped();
+        let checksum = needs_checksum.then(|| checksum(self.topic.as_bytes(), &self.payload));
         let own = [
             (QOS, Some(DIGITS[self.qos as usize])),
             (CLIENT_ID, Some(publisher.client_id)),

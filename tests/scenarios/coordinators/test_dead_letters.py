@@ -94,13 +94,13 @@ def test_a_record_that_ends_its_consumers_reaches_the_delivery_limit(cluster, le
     assert [(it["message"], it["value"]) for it in letters(cluster, f"dlq.{name}", 1)] == [(EXHAUSTED, None)]
 
 
-def test_copies_are_split_to_fit_and_one_that_cannot_fit_keeps_its_headers(cluster):
+def test_copies_are_split_to_fit_and_one_that_cannot_fit_keeps_its_key(cluster):
     cluster.create_topic("dlq.small", [[1]], max_message_bytes=2000, **ENABLED)
     prepare(cluster, "sizes", "dlq.small")
     values = ["x" * (5000 if n == 7 else 600) for n in range(20)]
     clients.rdk_produce(cluster, "sizes", [("k", value) for value in values], codec="zstd")
     session(cluster, "sizes", REJECT, until=lambda acquired: acquired and acquired[-1]["LastOffset"] == 19)
-    assert [(it["key"], it["value"]) for it in letters(cluster, "dlq.small", 20)] == [(None, None) if n == 7 else (b"k", b"x" * 600) for n in range(20)]
+    assert [(it["key"], it["value"]) for it in letters(cluster, "dlq.small", 20)] == [(b"k", None) if n == 7 else (b"k", b"x" * 600) for n in range(20)]
 
 
 @pytest.mark.corelog

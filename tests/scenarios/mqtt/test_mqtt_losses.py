@@ -322,6 +322,32 @@ def test_no_local_leaves_out_no_record_that_only_has_the_clients_headers(node):
         assert site.payloads(2) == [b"forwarded", b"named"]
 
 
+def test_a_command_with_the_headers_of_a_qos_0_reading_waits_for_its_device(node):
+    with Paho(node, "site", "commands/#") as site:
+        site.client.publish("reading", b"35", 0).wait_for_publish(60)
+        consumer = KafkaConsumer(bootstrap_servers=node.address, auto_offset_reset="earliest", consumer_timeout_ms=60_000)
+        consumer.assign([TopicPartition("mqtt", 0)])
+        headers = next(consumer).headers
+        consumer.close()
+    produce(node, "mqtt", [b"forwarded"], key=b"commands/fan", headers=[*headers, ("mqtt.expires.at", b"1")])
+    with Paho(node, "site", "commands/#") as site:
+        assert site.payloads(1) == [b"forwarded"]
+
+
+def test_a_stored_will_needs_its_acl_when_it_is_published(make_broker):
+    node = make_broker(super_users="User:ANONYMOUS", **AUTHORIZER, **ADMIN)
+    add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS})
+    mqtt.listen(node).start()
+    allow(node, "bob", WRITE, TOPIC, "mqtt")
+    with Client(node, "device", user="bob", expiry=600, will=("state", b"gone", 0)) as device:
+        device.publish("reading")
+        ask(node, 31, 2, Filters=[{"ResourceTypeFilter": TOPIC, "PatternTypeFilter": 1, "PrincipalFilter": None, "ResourceNameFilter": None,
+                                   "HostFilter": None, "Operation": 1, "PermissionType": 3}])
+        node.kill()
+    node.start()
+    eventually(lambda: dropped(node, "publish_denied") == 1, "the will is counted")
+
+
 def test_removed_records_count_once_and_a_qos_1_device_gets_no_pubrel(node):
     for n in range(20):
         with Client(node, f"d{n}", version=4, clean=False) as device, Client(node) as backend:

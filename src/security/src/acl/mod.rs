@@ -70,6 +70,13 @@ impl<'a> Authorizer<'a> {
             || own.any(|(pattern_type, name, grants)| includes(grants.allowed) && !is_denied(pattern_type, name))
     }
 
+    /// For a client whose address is unknown. False only if no address can be allowed: `host` is not, and no ACL of the client
+    /// names a host.
+    pub fn may_allow_from_any_host(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+        self.allows(operation, resource_type, name)
+            || [self.principal.as_str(), EVERYONE].iter().any(|it| self.acls.names_hosts(resource_type, it))
+    }
+
     fn patterns(&self, resource_type: ResourceType) -> impl Iterator<Item = &'a Patterns<Grants>> {
         let own = self.acls.grants(resource_type, self.principal.as_str(), self.host);
         own.chain(self.acls.grants(resource_type, EVERYONE, self.host))

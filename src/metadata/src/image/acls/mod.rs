@@ -93,6 +93,12 @@ impl AclsImage {
         })
     }
 
+    /// Whether an ACL of `principal` is for one host or subnet.
+    pub fn names_hosts(&self, resource_type: ResourceType, principal: &str) -> bool {
+        let index = self.by_type[slot(resource_type)].by_principal.get(principal.as_bytes());
+        index.is_some_and(|index| !index.by_host.is_empty() || !index.by_subnet.is_empty())
+    }
+
     /// Adds an ACL, in place of any other with this id.
     pub fn insert(&mut self, id: Uuid, acl: Acl) {
         self.remove(id);

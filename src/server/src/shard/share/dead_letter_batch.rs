@@ -52,8 +52,13 @@ impl DeadLetterBatch {
                 ("__dlq.errors.message", cause),
             ];
             let bare = RECORD_OVERHEAD + headers.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>();
-            let copy =
-                copies.remove(&offset).filter(|it| HEADER_LEN + bare + size(it) <= self.bytes_max).unwrap_or_default();
+            let mut copy = copies.remove(&offset).unwrap_or_default();
+            // The value goes first: a compacted topic refuses a letter without a key.
+            for part in [1, 0] {
+                if HEADER_LEN + bare + size(&copy) > self.bytes_max {
+                    copy[part] = None;
+                }
+            }
             let is_full = batch.size() + bare + size(&copy) > self.bytes_max || batch.count() >= self.count_max;
             if !batch.is_empty() && is_full {
                 end = offset;
