@@ -24,6 +24,14 @@ pub struct OwnershipArguments {
     pub read_only: bool,
 }
 
+impl OwnershipArguments {
+    /// Whether the metadata of a tiered cluster starts as that of a copy. A separate controller cannot know what its brokers
+    /// were told, so it takes them for copies until one registers as the owner.
+    pub(crate) fn marks_read_only(self, config: &Config) -> bool {
+        self.read_only || (config.role == Role::Controller && !self.take_ownership)
+    }
+}
+
 /// Makes the node a read-only copy. A restore calls this before the node can start, so an interrupted one owns nothing.
 pub(crate) fn mark_as_copy(config: &Config, is_restored: bool, source: Option<String>) -> Result<(), String> {
     if config.role != Role::Controller {

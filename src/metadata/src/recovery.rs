@@ -5,8 +5,8 @@
 //! - Leader epochs jump only together with the hold. So a record is *inherited* if its epoch is from before a jump, and every
 //!   replica can tell that from its log.
 
-use crate::features::ELR_VERSION;
-use crate::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration, ResourceType};
+use crate::features::{ELR_VERSION, REMOTE_GENERATION};
+use crate::{FeatureRange, LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration, ResourceType};
 use corelog_base::{BrokerId, LeaderEpoch, PartitionEpoch, TimestampMs};
 use corelog_protocol::messages::{BrokerRegistrationChangeRecord, ConfigRecord, ProducerIdsRecord};
 
@@ -38,6 +38,11 @@ pub fn is_recovered(image: &MetadataImage) -> bool {
 
 pub fn is_read_only_copy(image: &MetadataImage) -> bool {
     image.config_value(ResourceType::Broker, "", READ_ONLY_KEY).is_some()
+}
+
+/// Whether a broker that registers these features has taken its object store. A read-only one registers level 1.
+pub fn has_owned_store(features: &[FeatureRange]) -> bool {
+    features.iter().any(|it| &*it.name == REMOTE_GENERATION && it.max > 1)
 }
 
 /// Whether a record of `epoch` is from before a recovery of a partition that is now in `current`.

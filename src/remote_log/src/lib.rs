@@ -17,7 +17,7 @@ mod tests;
 pub use index::{Position, RemoteIndex};
 pub use lineage::{Lineage, Span};
 pub use record::{MetadataRecord, decode_batches, encode_segment, encode_update, metadata_partition};
-pub use resume::LogEnd;
+pub use resume::{LogEnd, PastRetention};
 pub use retention::{RetentionLimits, Summary};
 pub use segment::{Segment, SegmentState};
 pub use segments::PartitionSegments;

@@ -27,6 +27,6 @@ pub use executor::{Pending, block_on};
 pub use manager::{OBJECT_BYTES_MAX, RemoteStorage};
 pub use read::{Batches, READ_AHEAD_SEGMENTS, ReadRequest, TimestampMatch};
 pub use rules::BucketRules;
-pub use segment::{IndexType, ListedSegment, RemoteSegment, SegmentData, SegmentMetadata};
+pub use segment::{IndexType, ListedSegment, ReadBack, RemoteSegment, SegmentData, SegmentMetadata};
 pub use stats::StorageStats;
 pub use store::{Faults, MemoryStore};

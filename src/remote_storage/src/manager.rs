@@ -7,7 +7,7 @@ use crate::format::encryption::KeyRing;
 use crate::format::names;
 use crate::read::{Batches, Downloads, ReadRequest, Reads, TimestampMatch};
 use crate::rules::BucketRules;
-use crate::segment::{IndexType, ListedSegment, RemoteSegment, SegmentData, SegmentMetadata};
+use crate::segment::{IndexType, ListedSegment, ReadBack, RemoteSegment, SegmentData, SegmentMetadata};
 use crate::stats::StorageStats;
 use crate::store::{Store, Version};
 use crate::upload::Uploads;
@@ -177,11 +177,10 @@ impl RemoteStorage {
         })
     }
 
-    /// Succeeds if this broker can read the segment from the store now. `is_whole` also has every byte verified, unless
-    /// the store has done that with a checksum of the upload.
-    pub fn verify_segment(&self, segment: RemoteSegment, is_whole: bool) -> Pending<()> {
+    /// Succeeds if this broker can read the segment from the store now.
+    pub fn verify_segment(&self, segment: RemoteSegment, depth: ReadBack) -> Pending<()> {
         let reads = self.0.reads.clone();
-        self.spawn(async move { reads.downloads.verify(&segment, is_whole).await })
+        self.spawn(async move { reads.downloads.verify(&segment, depth).await })
     }
 
     /// The segments of a partition that have any object, by start offset.

@@ -72,3 +72,14 @@ pub struct ListedSegment {
     /// All three objects are there. Otherwise its upload or its deletion has not finished.
     pub is_complete: bool,
 }
+
+/// How much of a segment is read to verify it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadBack {
+    /// The manifest and the last byte of each other object.
+    Ends,
+    /// Every byte, unless the store has verified a checksum of the upload.
+    UnlessChecksummed,
+    /// Every byte. A bucket may have been copied or damaged since the upload.
+    Whole,
+}

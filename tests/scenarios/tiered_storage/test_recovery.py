@@ -231,7 +231,8 @@ def test_a_restored_cluster_is_held_on_every_broker_and_a_restored_voter_holds_n
     topic.wait_for_offset(EARLIEST, 20)
 
 
-def test_the_empty_broker_of_a_rehearsal_is_no_owner(make_cluster, root):
+@pytest.mark.parametrize("flags", [["--read-only"], []])
+def test_the_empty_broker_of_a_rehearsal_is_no_owner(make_cluster, root, flags):
     cluster = make_cluster(CORELOG_NODE, controllers=[CORELOG_NODE], **plugin_properties(root, 1), **ADMIN).start()
     Topic(cluster, "t").write(10).wait_until_remote()
     [controller] = [node for node in cluster.nodes if node not in cluster.brokers]
@@ -240,8 +241,74 @@ def test_the_empty_broker_of_a_rehearsal_is_no_owner(make_cluster, root):
     cluster.close()
     for node in cluster.nodes:
         shutil.rmtree(node.data)
-    run([CORELOG, "restore", *words, "--cluster-node", "--read-only"])
+    run([CORELOG, "restore", *words, "--cluster-node", *flags])
     wait_for_error(cluster.start()[1], "read-only copy")
+    cluster[1].stop()
+    run([CORELOG, "storage", "take-ownership", "-c", cluster[1].directory / "server.properties"])
+    cluster[1].start()
+    configs = lambda: cluster.ask(32, 4, cluster[1], Resources=[{"ResourceType": 4, "ResourceName": "", "ConfigurationKeys": None}])["Results"][0]["Configs"]
+    wait_for(lambda: "corelog.recovery.v1.read.only" not in {it["Name"] for it in configs()}, "the cluster is no copy any more")
+
+
+def first_offset(node):
+    consumer = KafkaConsumer(bootstrap_servers=node.broker.address, auto_offset_reset="earliest", consumer_timeout_ms=60_000)
+    consumer.assign([TopicPartition("t", 0)])
+    offset = next(consumer).offset
+    consumer.close()
+    return offset
+
+
+@pytest.mark.parametrize("retention_ms", [-1, 2**50])
+def test_segments_that_arrive_after_a_restore_are_reported_and_then_served(make_node, root, tmp_path, retention_ms):
+    node = started(make_node())
+    topic = Topic(node, "t", retention_ms=retention_ms).write(30).wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    backup, directory = back_up(node, tmp_path / "backup"), next(root.glob("t-*/0"))
+    shutil.copytree(directory, tmp_path / "late")
+    assert restore(node, backup, "--take-ownership").code == 0
+    [file.unlink() for file in directory.iterdir() if int(file.name[:20]) < 20]
+    topic = same_topic(topic, started(node))
+    assert first_offset(node) == 20
+    wait_for_error(node, "Put them back")
+    shutil.copytree(tmp_path / "late", directory, dirs_exist_ok=True)
+    wait_for(lambda: accept("accept", node.broker).code == 0, "the end of the hold")
+    let_retention_run(node, "new")
+    topic.check_records()
+
+
+def test_what_a_rehearsal_has_deleted_stays_in_the_store_that_it_takes(make_node, root):
+    original, copy = started(make_node()), make_node()
+    expired, deleted = (Topic(original, name).write(20).wait_until_remote() for name in ("t", "deleted"))
+    wait_for_catalog(root, b'"deleted"')
+    as_printed("rehearse", copy, root)
+    objects, topic = set(root.glob("*/0/*.log")), same_topic(expired, started(copy))
+    wait_for(lambda: accept("accept", copy.broker).code == 0, "the end of the hold")
+    assert topic.configure(retention_ms=1) == 0
+    assert copy.ask(20, 4, TopicNames=["deleted"], TimeoutMs=30000)["Responses"][0]["ErrorCode"] == 0
+    wait_for(lambda: health(copy.broker)["remote_storage"].get("stray_topics"), "some scans")
+    assert topic.configure(retention_ms=-1) == 0
+    original.broker.kill()
+    copy.broker.stop()
+    as_printed("take-ownership", copy)
+    same_topic(expired, started(copy))
+    wait_for(lambda: accept("accept", copy.broker).code == 0, "the end of the hold")
+    let_retention_run(copy, "new")
+    assert objects <= set(root.glob("*/0/*.log")) and deleted.objects(root)
+    topic.check_records()
+
+
+def test_a_restore_keeps_its_copy_of_a_segment_that_was_damaged_after_its_upload(minio, make_node, tmp_path):
+    node = started(make_node(**(bucket := minio.bucket()).properties()))
+    topic = Topic(node, "t", local_retention_ms=-2).write(15)
+    wait_for(lambda: bucket.keys(".log"), "an upload")
+    backup = back_up(node, tmp_path / "backup")
+    topic.write(25)
+    wait_for(lambda: len(bucket.keys(".rsm-manifest")) >= 3, "the store is ahead")
+    assert restore(node, backup, "--take-ownership").code == 0
+    first = min(bucket.keys(".log"))
+    bucket.put(first, bytes(len(bucket.get(first))))
+    started(node)
+    wait_for(lambda: list(node.broker.data.glob("*-stray/**/*.log")), "the backup's log is set aside")
 
 
 def test_a_backup_brings_back_a_deleted_topic_and_deleted_records(make_node, root, tmp_path):
@@ -484,6 +551,7 @@ def test_a_node_from_a_snapshot_serves_without_its_store_and_then_keeps_both_his
         proxy.fault = lambda *_: None
         wait_for_error(node, "snapshot of the disk")
         assert bucket.keys(".log") == objects
+        wait_for(lambda: "recovery_hold" in health(node.broker), "the hold")
         node.broker.stop()
         as_printed("take-ownership", node)
         same_topic(topic, started(node), 40).write(10).wait_until_remote().check_records()

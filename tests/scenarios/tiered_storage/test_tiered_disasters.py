@@ -139,6 +139,7 @@ def test_a_restored_backup_goes_on_after_the_uploaded_records(make_node, root, t
     partitions = [{"Name": "t", "Partitions": [{"PartitionIndex": 0, "Offset": 10}]}]
     assert node.ask(21, 2, Topics=partitions, TimeoutMs=30000)["Topics"][0]["Partitions"][0]["ErrorCode"] == 0
     wait_for(lambda: int(topic.objects(root)[0][:20]) == 10, "the first segment is deleted")
+    wait_for_catalog(root, b'{"0":10}')
     node.broker.kill()
     shutil.rmtree(node.broker.data)
     as_printed("restore-backup", node, **{"/backups/monday": tmp_path / "backup"})

@@ -1,7 +1,7 @@
 //! `corelog restore`. It never hard-links, so nothing that runs on the result can change the backup.
 
 use super::manifest::Manifest;
-use super::store::compare_with_store;
+use super::store::{compare_with_store, has_used_a_store};
 use super::{cannot, log_dir_in, require_empty, verify};
 use crate::arguments::NodeArguments;
 use crate::remote_ownership::{
@@ -73,7 +73,8 @@ pub fn restore(
     // No node starts without meta.properties, so those come last, and that of the metadata log last of all.
     for meta_properties in [false, true] {
         if meta_properties {
-            mark_as_recovered(config, arguments.ownership.read_only)?;
+            let is_copy = arguments.ownership.marks_read_only(config) && has_used_a_store(backup, manifest.dirs.len());
+            mark_as_recovered(config, arguments.ownership.read_only || is_copy)?;
         }
         if meta_properties && is_tiered {
             mark_as_copy(config, true, source_of_copy(config))?;

@@ -3,6 +3,7 @@
 use super::log_dir_in;
 use crate::remote_ownership::{OwnershipArguments, open_store, warn_of_missing_keys};
 use corelog_base::Uuid;
+use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_config::{Config, Role};
 use corelog_log_dirs::remote_owner::OwnerFile;
 use corelog_log_dirs::{all_dirs, read_meta, tiered};
@@ -45,6 +46,12 @@ pub(super) fn compare_with_store(
     }
     notes.extend(block_on(warn_of_missing_keys(&storage, &meta.cluster_id)));
     Ok(notes)
+}
+
+/// Whether the metadata in one of the backup's `dirs` is that of a cluster with tiered storage.
+pub(super) fn has_used_a_store(backup: &Path, dirs: usize) -> bool {
+    let mut logs = (0..dirs).filter_map(|index| peek(&log_dir_in(backup, index)).ok()?);
+    logs.any(|log| log.image().topic_by_name(REMOTE_LOG_METADATA_TOPIC).is_some())
 }
 
 /// What the store shows of a topic that the backup's metadata does not.

@@ -83,7 +83,7 @@ pub async fn restore(
     }
     let segment_ids = std::mem::take(&mut content.segment_ids);
     let mut plan = Plan::new(&storage, content, config, brokers, arguments.include_unlisted).await?;
-    plan.is_read_only = ownership.read_only;
+    plan.is_read_only = ownership.marks_read_only(config);
     if let Some(factor) = arguments.replication_factor {
         plan.topics.values_mut().for_each(|topic| topic.replication_factor = factor.into());
     }

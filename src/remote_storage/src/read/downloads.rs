@@ -8,7 +8,7 @@ use crate::format::encryption::KeyRing;
 use crate::format::manifest::{CHECKSUM_INTERVAL_BYTES, Checksums, IndexRange, Manifest};
 use crate::format::names::{INDEXES, LOG, MANIFEST, SegmentKey};
 use crate::format::transform::Transform;
-use crate::segment::{IndexType, RemoteSegment};
+use crate::segment::{IndexType, ReadBack, RemoteSegment};
 use crate::store::Store;
 use crate::yielding::checksum;
 use bytes::Bytes;
@@ -148,10 +148,10 @@ impl Downloads {
         self.find_segment(segment).value().await?.ok_or_else(StorageError::stopped)
     }
 
-    /// Reads the manifest, its key and the last byte of each other object from the store, whatever the cache has.
-    pub async fn verify(&self, segment: &RemoteSegment, is_whole: bool) -> Result<()> {
+    /// Reads from the store, whatever the cache has.
+    pub async fn verify(&self, segment: &RemoteSegment, depth: ReadBack) -> Result<()> {
         let open = self.load_segment(segment).await?;
-        if is_whole && !self.store.verifies_uploads() {
+        if depth == ReadBack::Whole || (depth == ReadBack::UnlessChecksummed && !self.store.verifies_uploads()) {
             return self.verify_content(&Arc::new(open)).await;
         }
         let log_end = open.chunks.stored_range(&(0..open.chunks.count())).end;

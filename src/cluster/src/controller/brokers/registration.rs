@@ -8,7 +8,7 @@ use corelog_metadata::features::{
     METADATA_VERSION_DIRECTORIES,
 };
 use corelog_metadata::image::METADATA_VERSION;
-use corelog_metadata::{BrokerEndpoint, BrokerRegistration, FeatureRange, MetadataImage};
+use corelog_metadata::{BrokerEndpoint, BrokerRegistration, FeatureRange, MetadataImage, recovery};
 use corelog_protocol::Message;
 use corelog_protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
 use corelog_protocol::messages::*;
@@ -57,6 +57,9 @@ pub fn register_broker(
             let note = if previous.is_some() && !is_clean { " after an unclean shutdown" } else { "" };
             tracing::info!("registering broker {id} with epoch {}{note}", broker.epoch);
         }
+    }
+    if recovery::is_read_only_copy(draft.image()) && recovery::has_owned_store(&broker.features) {
+        draft.push(recovery::read_only_record(false));
     }
     draft.push(broker.record(draft.image().metadata_version()));
     Ok(broker.epoch)

@@ -17,6 +17,7 @@ mod ownership;
 mod quota;
 mod read;
 mod rebuild;
+mod recorded_starts;
 mod resume;
 mod scan;
 mod snapshot_check;
@@ -82,6 +83,7 @@ pub struct Remote {
     /// On the first core: held while the owner object is read.
     owner_turn: Lock,
     rebuilds: rebuild::Rebuilds,
+    recorded_starts: recorded_starts::RecordedStarts,
     is_snapshot_loaded: Cell<bool>,
     /// Records of the metadata topic that the snapshot lacks.
     unsaved_records: Cell<usize>,

@@ -10,7 +10,7 @@ use corelog_log_dirs::tiered;
 use corelog_metadata::features::REMOTE_GENERATION;
 use corelog_metadata::{FeatureRange, MetadataImage, recovery};
 use corelog_remote_storage::ownership::{self, Claim, NotOwner, READ_ONLY, Standing};
-use corelog_remote_storage::{ErrorKind, StorageError};
+use corelog_remote_storage::{ErrorKind, ReadBack, StorageError};
 use corelog_ring::{clock, runtime};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -86,6 +86,11 @@ impl Ownership {
     /// As of the last check.
     pub(super) fn is_read_only(&self) -> bool {
         self.state().last.as_ref().is_some_and(|last| matches!(last.result, Ok(Standing::ReadOnly(_))))
+    }
+
+    /// Whether deletions in this cluster are no orders for the store. They would take effect if it became the owner.
+    pub(super) fn is_foreign_store(&self) -> bool {
+        self.generation() == Some(READ_ONLY) || self.is_read_only()
     }
 
     /// Whether it was restored without the ownership, as of the last check.
@@ -232,7 +237,7 @@ impl Metadata {
         };
         let mut absence = None;
         for sample in samples {
-            match storage.verify_segment(sample, false).await {
+            match storage.verify_segment(sample, ReadBack::Ends).await {
                 Ok(()) => return ownership::check(storage, claim, true).await,
                 Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Corrupt) => absence = Some(error),
                 Err(error) => return Err(error),

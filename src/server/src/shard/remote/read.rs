@@ -218,7 +218,7 @@ impl Read {
                     runtime::sleep(BUSY_PAUSE).await;
                     continue;
                 }
-                Err(error) if error.kind == ErrorKind::NotFound && self.has_owner_deleted(&topic, offset).await => {
+                Err(error) if error.kind == ErrorKind::NotFound && self.may_skip_missing(&topic, offset).await => {
                     offset = end;
                     continue;
                 }
@@ -240,13 +240,25 @@ impl Read {
         }
     }
 
-    /// On a read-only copy: whether the owner's retention has passed `offset`. A store without a catalog may be the wrong one.
-    async fn has_owner_deleted(&self, topic: &str, offset: Offset) -> bool {
-        let storage = &self.logs.storage;
+    /// Whether `offset` lies before the store's first segment, in a read-only copy or after a recovery. Another history may have
+    /// deleted it. A store without a catalog may be the wrong one.
+    async fn may_skip_missing(&self, topic: &str, offset: Offset) -> bool {
+        let (storage, id, is_copy) = (&self.logs.storage, self.key.id, self.logs.ownership.is_copy());
+        let is_inherited = self.shard.partition(&id).and_then(|it| it.inherited_end()).is_some_and(|end| offset < end);
         let starts_later = |listed: Vec<ListedSegment>| listed.iter().all(|it| it.segment.start_offset > offset);
-        self.logs.ownership.is_copy()
-            && storage.list_segments(topic, self.key.id).await.is_ok_and(starts_later)
-            && catalog::list(storage).await.is_ok_and(|series| !series.is_empty())
+        let skips = (is_copy || is_inherited)
+            && storage.list_segments(topic, id).await.is_ok_and(starts_later)
+            && catalog::list(storage).await.is_ok_and(|series| !series.is_empty());
+        if skips && !is_copy {
+            let problem = format!(
+                "consumers skip the first segments of {topic}-{}, which the object store lacks. Put them back, or give them up \
+                 with DeleteRecords",
+                id.partition
+            );
+            tracing::warn!(%topic, "{problem}");
+            self.logs.status.set_read_error((id, Offset(-1)), problem);
+        }
+        skips
     }
 
     /// `None` where `offset` is not to be read from the remote tier.

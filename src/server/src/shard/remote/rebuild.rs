@@ -1,7 +1,7 @@
 //! Records the segments that are in the store and missing from `__remote_log_metadata`, by their manifests.
 
 use super::metadata::Metadata;
-use super::on_owner;
+use super::{on_owner, snapshot_check};
 use corelog_base::local::join_all;
 use corelog_base::{Instant, Offset, TopicIdPartition};
 use corelog_remote_log::{LogEnd, SegmentState, encode_segment, encode_update};
@@ -129,6 +129,9 @@ impl Metadata {
                 }))
             });
             if let Some(end) = find_other.await.flatten() {
+                if on_owner(&self.shard, id, |_, partition| ready(partition.is_uncompared())).await == Some(true) {
+                    snapshot_check::record_late_finding(&self.shard).await;
+                }
                 return Err(format!(
                     "the object store has other records before offset {} than this log, which may be from a snapshot of the \
                      disk. Both are kept until you choose: see docs/operate/TIERED_DISASTERS.md",

@@ -6,16 +6,17 @@ use super::verify::verify_before;
 use super::{RemoteLogs, with_lineage};
 use crate::partition::Partition;
 use crate::shard::Shard;
-use corelog_base::{LeaderEpoch, Offset, TopicIdPartition, Uuid};
-use corelog_log::Truncation;
+use corelog_base::{LeaderEpoch, Offset, TimestampMs, TopicIdPartition, Uuid};
 use corelog_log::format::snapshot;
 use corelog_log::removal::comparison::LogBatches;
 use corelog_log::tiered::RemotePrefix;
+use corelog_log::{LogConfig, Truncation};
 use corelog_metadata::recovery::is_inherited;
 use corelog_record::BatchHeader;
-use corelog_remote_log::{LogEnd, Segment, SegmentState};
+use corelog_remote_log::{LogEnd, PastRetention, Segment, SegmentState};
 use corelog_remote_storage::ownership::{NotOwner, Standing};
 use corelog_remote_storage::{ErrorKind, ReadRequest, RemoteSegment};
+use corelog_ring::clock;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ pub struct ResumeRequest {
     topic: Arc<str>,
     is_tiered: bool,
     log_start: Offset,
+    retention: PastRetention,
     /// No other replica can have records that the store has lost.
     is_only_replica: bool,
     /// Earlier attempts have failed for a while. It goes on without `__remote_log_metadata`, or without a damaged segment's indexes.
@@ -44,9 +46,20 @@ impl ResumeRequest {
             topic: partition.name.topic.clone(),
             is_tiered: partition.is_tiered(),
             log_start: partition.start_offset(),
+            retention: partition.with_log(|log| past_retention(log.config())),
             is_only_replica,
             is_overdue,
         }
+    }
+}
+
+fn past_retention(config: &LogConfig) -> PastRetention {
+    let (ms, bytes) = config.tiered.map_or((-1, -1), |it| (it.retention_ms, it.retention_bytes));
+    // The segments that were not uploaded yet counted too.
+    let not_uploaded = 2 * u64::from(config.segment_bytes);
+    PastRetention {
+        oldest_kept: (ms >= 0).then(|| TimestampMs(clock::now().wall.0.saturating_sub(ms))),
+        bytes_min: u64::try_from(bytes).ok().map(|max| max.saturating_sub(not_uploaded)),
     }
 }
 
@@ -140,7 +153,13 @@ impl Metadata {
             let partial = Vec::from_iter(stored.iter().filter(|it| !it.is_complete).map(|it| it.segment.id));
             let listed = self.rebuild(id, &request.topic, log_start, stored).await?;
             if request.is_restored || request.is_only_replica || request.end.offset == log_start {
-                log_start = self.first_stored(id, log_start, listed.start, &partial).await?;
+                let first = self.first_stored(id, log_start, listed.start, &partial).await?;
+                let has_expired = request.retention.explains(log_start..first, self.logs.index().segments(id));
+                log_start = match first == log_start || has_expired {
+                    true => first,
+                    // Objects that nobody has deleted may still arrive.
+                    false => self.recorded_start(id).await?.clamp(log_start, first),
+                };
             }
             if log_start > request.log_start {
                 tracing::warn!(

@@ -60,6 +60,13 @@ pub(in crate::shard) async fn is_snapshot(
     is_behind
 }
 
+/// The store did not answer at the start, and has now shown another history.
+pub(super) async fn record_late_finding(shard: &Rc<Shard>) {
+    if !shard.is_member() {
+        record(shard, Finding::Snapshot).await;
+    }
+}
+
 async fn record(shard: &Rc<Shard>, finding: Finding) {
     let Some(logs) = shard.shared.remote_logs.get().cloned() else { return };
     let change = change_metadata(shard, move |image, at| {

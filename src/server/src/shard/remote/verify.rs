@@ -9,8 +9,9 @@ use crate::shard::Shard;
 use crate::shard::maintenance::recovery_hold::held_end;
 use corelog_base::local::join_all;
 use corelog_base::{Offset, TopicIdPartition};
+use corelog_metadata::recovery;
 use corelog_remote_log::Span;
-use corelog_remote_storage::RemoteSegment;
+use corelog_remote_storage::{ReadBack, RemoteSegment};
 use std::future::ready;
 use std::ops::Range;
 use std::rc::Rc;
@@ -45,14 +46,24 @@ impl Metadata {
             if let Some(segments) = shared.index().segments(id) {
                 partition.with_log(|log| refresh(&shared, log, segments));
             }
-            let (due, leads) = (unverified(owner, &partition), partition.leads().is_some());
+            let (due, current) = (unverified(owner, &partition), partition.leads().or(partition.awaits_remote_tier()));
+            let (is_restored, is_held) = (partition.is_restored(), owner.with_image(recovery::is_held));
             let chosen = with_lineage(owner, &shared, id, |log, lineage| {
                 let offsets = end.map(|end| log.verified_end()..end).or(due)?;
                 // One whole read is enough. The uploader keeps its copy until then, and so does the leader, in case that is gone.
-                let is_whole = |span: &Span<'_>| leads || span.segment.broker == owner.shared.identity.node_id;
+                let depth = |span: &Span<'_>| {
+                    let epoch = span.segment.epoch_at(span.from);
+                    if current.is_some_and(|it| is_restored || is_held && recovery::is_inherited(epoch, it)) {
+                        ReadBack::Whole
+                    } else if current.is_some() || span.segment.broker == owner.shared.identity.node_id {
+                        ReadBack::UnlessChecksummed
+                    } else {
+                        ReadBack::Ends
+                    }
+                };
                 let segments = shared.unreadable.with_chain(lineage, offsets.start, |spans| {
                     let spans = spans.take_while(|span| span.from < offsets.end).take(SEGMENTS_PER_JOB);
-                    Vec::from_iter(spans.map(|span| (lineage.segments.locate(span.segment), span.end, is_whole(&span))))
+                    Vec::from_iter(spans.map(|span| (lineage.segments.locate(span.segment), span.end, depth(&span))))
                 });
                 Some((log.generation(), segments))
             });
@@ -61,7 +72,7 @@ impl Metadata {
         let Some((generation, segments)) = chosen.await.flatten() else { return Ok(false) };
         self.require_owner(self.check_interval()).await?;
         let verify =
-            |(segment, _, is_whole): &(RemoteSegment, _, bool)| logs.storage.verify_segment(segment.clone(), *is_whole);
+            |(segment, _, depth): &(RemoteSegment, _, ReadBack)| logs.storage.verify_segment(segment.clone(), *depth);
         let results = join_all(segments.iter().map(verify).collect()).await;
         for ((segment, ..), result) in segments.iter().zip(&results) {
             result.as_ref().err().inspect(|error| logs.unreadable.note(segment.id, error));
