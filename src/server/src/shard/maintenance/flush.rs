@@ -19,6 +19,7 @@ use corelog_log::Access;
 use corelog_ring::runtime::Disk;
 use corelog_ring::{prefetch, runtime};
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::io;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
@@ -29,6 +30,8 @@ const ACK_SWEEP: Duration = Duration::from_millis(200);
 const FLUSH_POLL: Duration = Duration::from_millis(5);
 /// Few at a time, because the kernel's part of a write fills the CPU's caches.
 const PREFETCHED_WRITES: usize = 8;
+/// A turn takes so many new partitions, and as many that earlier turns have left.
+const WRITES_PER_TURN: usize = 256;
 
 /// Writes and flushes the partitions of one core.
 #[derive(Default)]
@@ -158,19 +161,32 @@ pub(in crate::shard) fn prefetched_for_writing(partitions: Vec<Rc<Partition>>) -
 
 /// Writes what partitions accept, for as long as the core lives.
 pub async fn flush_dirty(shard: Rc<Shard>) {
+    let mut backlog = VecDeque::new();
     loop {
         let listener = shard.maintenance.flusher.dirty_event.listen();
-        if shard.maintenance.flusher.dirty.borrow().is_empty() {
+        if shard.maintenance.flusher.dirty.borrow().is_empty() && backlog.is_empty() {
             listener.await;
             continue;
         }
         // Requests that were read in the same turn, or arrived since, go with these: fewer writes, fuller answers.
         runtime::let_others_run().await;
-        for partition in prefetched_for_writing(shard.maintenance.flusher.dirty.take()) {
+        for partition in prefetched_for_writing(next_writes(shard.maintenance.flusher.dirty.take(), &mut backlog)) {
             partition.set_dirty(false);
             shard.maintenance.flusher.write(&shard, partition);
         }
+        if !backlog.is_empty() {
+            runtime::yield_now().await;
+        }
     }
+}
+
+/// The writes of one turn. Those of a wide request take several, and the small requests in between go first.
+fn next_writes<T>(mut dirty: Vec<T>, backlog: &mut VecDeque<T>) -> Vec<T> {
+    if dirty.len() > WRITES_PER_TURN {
+        backlog.extend(dirty.drain(WRITES_PER_TURN..));
+    }
+    dirty.extend(backlog.drain(..backlog.len().min(WRITES_PER_TURN)));
+    dirty
 }
 
 async fn write_queued(shard: Rc<Shard>, slots: Rc<DirSlots>) {
@@ -244,4 +260,24 @@ pub(in crate::shard) fn plan_flush_at(shard: &Rc<Shard>, partition: &Rc<Partitio
         }
     })
     .detach();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_turn_writes_as_much_for_any_width_and_a_later_small_request_goes_first() {
+        for width in [1000, 10_000] {
+            let mut backlog = VecDeque::new();
+            let mut written = next_writes(Vec::from_iter(0..width), &mut backlog);
+            assert_eq!(written.len(), 2 * WRITES_PER_TURN);
+            while !backlog.is_empty() {
+                let turn = next_writes(vec![-1], &mut backlog);
+                assert!(turn[0] == -1 && turn.len() <= 1 + WRITES_PER_TURN);
+                written.extend(&turn[1..]);
+            }
+            assert!(written.into_iter().eq(0..width));
+        }
+    }
 }
