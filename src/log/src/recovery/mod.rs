@@ -2,7 +2,7 @@
 
 pub mod deleted_keys;
 pub(crate) mod found;
-mod lone_epoch;
+mod lone_field;
 pub mod loss;
 mod lost_aborts;
 mod lost_commits;

@@ -8,7 +8,7 @@ use crate::format::scan::{Scanned, Scanner, Unsound};
 use crate::format::snapshot;
 use crate::producers::Producers;
 use crate::recovery::found::FoundSegment;
-use crate::recovery::lone_epoch;
+use crate::recovery::lone_field;
 use crate::recovery::recover::UnrecoveredLog;
 use crate::segment::{Segment, TxnIndexState};
 use corelog_base::{LeaderEpoch, Offset, TimestampMs};
@@ -168,8 +168,11 @@ pub(crate) fn check_segment(
     let mut refuted = Epochs::default();
     let path = FileKind::Log.path(dir, base);
     while let Some(mut scanned) = scanner.next()? {
+        if let Ok(batch) = &mut scanned {
+            lone_field::correct_offset(batch, order.next, &path, size)?;
+        }
         if let (Ok(batch), Some(previous)) = (&mut scanned, order.latest) {
-            lone_epoch::correct(batch, previous, &path, size)?;
+            lone_field::correct_epoch(batch, previous, &path, size)?;
         }
         if let Ok(batch) = &scanned
             && let Some(epoch) = order.refutes_checkpoint(batch, &file, size)?

@@ -453,10 +453,9 @@ fn a_repair_takes_an_empty_segment_for_a_missing_one_unless_compaction_emptied_i
 }
 
 #[test]
-fn a_wrong_bit_in_the_last_batch_or_the_epoch_checkpoint_does_not_advance_the_confirmed_end() {
+fn a_wrong_base_offset_is_corrected_between_two_batches_and_does_not_advance_the_confirmed_end() {
     let config = LogConfig { compact: true, index_interval_bytes: 200, ..LogConfig::default() };
-    // Nothing, the base offset, the batch's leader epoch, the checkpoint's.
-    for (count, byte) in [3, 100].into_iter().flat_map(|it| [None, Some(6), Some(15), Some(4)].map(|byte| (it, byte))) {
+    for (count, damaged, byte) in [(3, 2, 6), (100, 99, 6), (100, 10, 6), (100, 12, 7), (100, 0, 6)] {
         let dir = tempfile::tempdir().unwrap();
         let mut log = open(dir.path(), &config, CLEAN);
         for _ in 0..count {
@@ -464,21 +463,15 @@ fn a_wrong_bit_in_the_last_batch_or_the_epoch_checkpoint_does_not_advance_the_co
             builder.append(TimestampMs(NOW_MS), Some(b"key"), Some(b"value"), &[]);
             append(&mut log, builder.build());
         }
-        let (path, end) = (log.file_of(Offset::ZERO), (log.end_epoch(), log.end_offset()));
+        let (path, end) = (log.file_of(Offset::ZERO), log.end_offset());
         log.close().unwrap();
-        let last_batch = fs::read(&path).unwrap().len() / count * (count - 1);
-        let damaged = match byte {
-            Some(4) => Some((path.with_file_name(LEADER_EPOCH_CHECKPOINT), 4, CLEAN)),
-            byte => byte.map(|byte| (path, last_batch + byte, Recovery::From(Offset::ZERO))),
-        };
-        if let Some((path, at, _)) = &damaged {
-            let mut bytes = fs::read(path).unwrap();
-            bytes[*at] ^= 4;
-            fs::write(path, bytes).unwrap();
-        }
-        let log = open(dir.path(), &config, damaged.map_or(CLEAN, |(.., recovery)| recovery));
-        assert_eq!(byte.is_none(), (log.end_epoch(), log.end_offset()) == end, "{count} batches, byte {byte:?}");
-        assert_eq!(log.end_check().unwrap().run().unwrap(), end, "{count} batches, byte {byte:?}");
+        let intact = fs::read(&path).unwrap();
+        let mut bytes = intact.clone();
+        bytes[intact.len() / count * damaged + byte] ^= 4;
+        fs::write(&path, bytes).unwrap();
+        let log = open(dir.path(), &config, Recovery::From(Offset::ZERO));
+        assert_eq!(log.end_check().unwrap().run().unwrap(), end, "batch {damaged} of {count}");
+        assert_eq!(fs::read(path).unwrap() == intact, damaged + 1 < count, "batch {damaged} of {count}");
     }
 }
 

@@ -57,6 +57,8 @@ pub struct Replica {
     pub standing: Standing,
     /// It is in the ISR or the ELR, so it has not crashed since it had all committed records.
     pub is_intact: bool,
+    /// Its log is from before a recovery, whose metadata may be older than the logs. Its standing then proves nothing.
+    pub is_inherited: bool,
     pub can_lead: bool,
     /// Its broker failed together with the partition's last one. It may then be complete although it left the ISR
     /// first. `None` where this controller did not see the failure.
@@ -73,6 +75,17 @@ impl Replica {
             Log::NeverReported => self.was_complete(),
             _ => self.has_records() && (self.was_complete() || self.failed_in_outage == Some(true)),
         }
+    }
+
+    /// Whether `other` has all committed records that this replica has, whatever their ends seem to say. No checksum covers an epoch.
+    ///
+    /// A complete replica truncates before it follows a later epoch. So if it is longer in an earlier one, nothing was committed
+    /// in the later one. Kafka's choice keeps its claim, for its `acks=1` records.
+    fn yields_to(&self, other: &Self) -> bool {
+        let (Log::Reported(own), Log::Reported(end)) = (self.log, other.log) else { return false };
+        let is_proof = other.was_complete() && !other.is_inherited && end.epoch.0 >= 0;
+        let is_shorter = own.epoch > end.epoch && own.offset < end.offset && self.standing != Standing::Eligible;
+        is_proof && (is_shorter || own.epoch.0 < 0 && !self.was_complete())
     }
 
     fn has_records(&self) -> bool {
@@ -100,8 +113,9 @@ pub enum Verdict {
 
 /// Of equal logs, the first in the order of the assignment.
 fn longest<'a>(replicas: impl Iterator<Item = &'a Replica> + Clone) -> Option<(&'a Replica, LogEnd)> {
-    let reported = replicas.filter_map(|replica| match replica.log {
-        Log::Reported(end) => Some((replica, end)),
+    let all = replicas.clone();
+    let reported = replicas.filter_map(move |replica| match replica.log {
+        Log::Reported(end) if !all.clone().any(|other| replica.yields_to(other)) => Some((replica, end)),
         _ => None,
     });
     let better =
@@ -152,8 +166,14 @@ fn safe_patience(replica: &Replica, all: &[Replica], best: Option<&Replica>, tim
     match replica.log {
         Log::Reported(_) | Log::NeverReported if replica.can_lead => Duration::ZERO,
         Log::Reported(end) => {
-            let best_end = longest(all.iter().filter(|other| other.can_lead)).map(|(_, end)| end);
-            if best_end.is_none_or(|best| end.is_ahead_of(best)) { FOREVER } else { Duration::ZERO }
+            let is_better = |(best, best_end): (&Replica, LogEnd)| {
+                best.yields_to(replica) || end.is_ahead_of(best_end) && !replica.yields_to(best)
+            };
+            if longest(all.iter().filter(|other| other.can_lead)).is_none_or(is_better) {
+                FOREVER
+            } else {
+                Duration::ZERO
+            }
         }
         Log::NeverReported if replica.standing == Standing::Eligible => FOREVER,
         Log::NeverReported if replica.was_complete() && !has_complete_report => FOREVER,
@@ -190,6 +210,33 @@ mod tests {
     use super::*;
 
     #[test]
+    fn neither_a_later_epoch_nor_an_empty_log_beats_a_complete_replica_that_has_more() {
+        let replica = |id, (epoch, offset), standing| Replica {
+            id: BrokerId(id),
+            log: Log::Reported(LogEnd { epoch: LeaderEpoch(epoch), offset: Offset(offset) }),
+            standing,
+            is_intact: false,
+            is_inherited: false,
+            can_lead: true,
+            failed_in_outage: Some(true),
+        };
+        let complete = replica(1, (2, 30), Standing::LastKnown);
+        for (end, standing, winner) in [
+            ((256, 20), Standing::LastKnown, 1),
+            ((4, 1), Standing::Other, 1),
+            ((-1, 100), Standing::Other, 1),
+            ((0, 100), Standing::Other, 1),
+            ((3, 20), Standing::Eligible, 2),
+            ((3, 31), Standing::Other, 2),
+            ((-1, 100), Standing::LastKnown, 2),
+        ] {
+            assert_eq!(best_live(&[complete, replica(2, end, standing)]).unwrap().id.0, winner, "{end:?} {standing:?}");
+        }
+        let restored = [Replica { is_inherited: true, ..complete }, replica(2, (3, 20), Standing::Other)];
+        assert_eq!(best_live(&restored).unwrap().id.0, 2);
+    }
+
+    #[test]
     fn an_unreadable_log_that_left_the_isr_earlier_is_awaited_if_the_others_have_crashed() {
         let timeouts = Timeouts { recovery: Duration::from_secs(300), unreadable: Duration::from_secs(9) };
         let crashed = Replica {
@@ -197,6 +244,7 @@ mod tests {
             log: Log::Reported(LogEnd { epoch: LeaderEpoch(0), offset: Offset(12) }),
             standing: Standing::Eligible,
             is_intact: false,
+            is_inherited: false,
             can_lead: true,
             failed_in_outage: Some(true),
         };

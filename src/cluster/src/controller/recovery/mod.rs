@@ -13,6 +13,7 @@ use super::draft::Draft;
 use super::partitions::change::{compares_logs, reports_log_ends};
 use choice::{Log, LogEnd, Replica, Standing, Verdict};
 use corelog_base::{BrokerId, Instant, LeaderEpoch, Offset, TopicIdPartition};
+use corelog_metadata::recovery::is_inherited;
 use corelog_metadata::{MetadataDelta, MetadataImage, PartitionRegistration};
 use corelog_protocol::messages::extended::broker_heartbeat_request::ReplicaLogEnd;
 use corelog_protocol::messages::extended::broker_heartbeat_response::WantedLogEnd;
@@ -63,6 +64,7 @@ impl Leaderless {
                 log,
                 standing: standing(&self.state, id),
                 is_intact: self.state.isr.contains(&id) || self.state.elr.contains(&id),
+                is_inherited: matches!(log, Log::Reported(end) if is_inherited(end.epoch, self.state.leader_epoch)),
                 can_lead: broker.is_some_and(|it| it.is_active() && it.is_online(self.state.directory_of(id))),
                 failed_in_outage: sessions.expired_or_shut_down_with_last_of(id, &self.state.replicas),
             }

@@ -107,7 +107,7 @@ async fn ask_cores(shard: &Rc<Shard>, questions: Vec<WantedLogEnd>) -> Vec<Repli
     join_all(calls.collect()).await.into_iter().flatten().flatten().collect()
 }
 
-/// A replica that had left the ISR must not beat the others by a field that no checksum covers.
+/// A replica that had left the ISR must not beat the others by an offset that no checksum covers.
 async fn confirm_stale_ends(shard: &Shard, answers: &mut [ReplicaLogEnd]) {
     let node = shard.shared.identity.node_id;
     for answer in answers {
@@ -122,9 +122,9 @@ async fn confirm_stale_ends(shard: &Shard, answers: &mut [ReplicaLogEnd]) {
             Some((partition.disk(), check))
         });
         if let Some((disk, check)) = check
-            && let Ok((epoch, end)) = disk.run(move || check.run()).await
+            && let Ok(end) = disk.run(move || check.run()).await
         {
-            (answer.last_epoch, answer.end_offset) = (epoch.0.min(answer.last_epoch), end.0.min(answer.end_offset));
+            answer.end_offset = end.0.min(answer.end_offset);
         }
     }
 }
