@@ -2,7 +2,9 @@
 
 use crate::{PartitionSegments, Segment};
 use corelog_base::{LeaderEpoch, Offset, TimestampMs};
+use corelog_metadata::recovery::is_inherited;
 use corelog_remote_storage::SegmentMetadata;
+use std::cmp::Ordering;
 use std::ops::Range;
 
 /// Where a log or a segment ends. Only committed records are uploaded, so of two ends the higher one has the true history.
@@ -22,6 +24,13 @@ impl LogEnd {
         Self { epoch: Some(segment.epoch_at(segment.end.plus(-1))), offset: segment.end }
     }
 
+    /// Orders histories. A later epoch wins, except across a recovery: the store's true owner goes on after its last record, so a
+    /// shorter history in a far later epoch is that of a copy from which the store was taken back.
+    pub fn cmp_history(self, other: Self) -> Ordering {
+        let is_across_recovery = self.epoch.zip(other.epoch).is_some_and(|(a, b)| is_inherited(a.min(b), a.max(b)));
+        if is_across_recovery { self.offset.cmp(&other.offset) } else { Ordering::Equal }.then(self.cmp(&other))
+    }
+
     /// Whether a log with this end has to go on after `uploaded`.
     pub fn is_behind(self, uploaded: Self) -> bool {
         if self.epoch.is_some() { self < uploaded } else { self.offset < uploaded.offset }
@@ -31,7 +40,9 @@ impl LogEnd {
 impl PartitionSegments {
     /// The finished segment with which the latest history ends. After an unclean election another may have higher offsets.
     pub fn last_from(&self, log_start: Offset) -> Option<(LogEnd, &Segment)> {
-        self.finished_from(log_start).map(|segment| (LogEnd::of_segment(segment), segment)).max_by_key(|(end, _)| *end)
+        self.finished_from(log_start)
+            .map(|segment| (LogEnd::of_segment(segment), segment))
+            .max_by(|a, b| a.0.cmp_history(b.0))
     }
 }
 
@@ -47,17 +58,38 @@ pub struct PastRetention {
 impl PastRetention {
     /// Whether retention can have deleted the `missing` first offsets. Otherwise their objects may still arrive.
     pub fn explains(self, missing: Range<Offset>, segments: Option<&PartitionSegments>) -> bool {
-        let known = segments.into_iter().flat_map(|it| it.finished_from(missing.start));
-        let (absent, stored): (Vec<_>, Vec<_>) = known.partition(|it| it.end <= missing.end);
+        let Some(segments) = segments else { return false };
+        let (absent, stored): (Vec<_>, Vec<_>) =
+            segments.finished_from(missing.start).partition(|it| it.end <= missing.end);
+        let last_missing = match (absent.last().filter(|it| it.end == missing.end), &stored[..]) {
+            (Some(last), _) => Some(last.max_timestamp.0),
+            // An unknown segment is dated by the pace of the next two, with a margin.
+            (None, [first, second, ..]) => {
+                let pace = second.max_timestamp.0.saturating_sub(first.max_timestamp.0).max(0);
+                Some(first.max_timestamp.0.saturating_sub(pace.saturating_mul(2)))
+            }
+            (None, _) => None,
+        };
+        let newest = last_missing.map(|last| absent.iter().map(|it| it.max_timestamp.0).fold(last, i64::max));
         let stored_bytes: u64 = stored.iter().map(|it| u64::from(it.size_bytes)).sum();
-        self.oldest_kept.is_some_and(|oldest| absent.iter().all(|it| it.max_timestamp < oldest))
-            || self.bytes_min.is_some_and(|min| segments.is_none() || stored_bytes >= min)
+        newest.zip(self.oldest_kept).is_some_and(|(newest, oldest)| newest < oldest.0)
+            || self.bytes_min.is_some_and(|min| stored_bytes >= min)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn across_a_recovery_the_longer_history_wins() {
+        let end = |epoch, offset| LogEnd { epoch: Some(LeaderEpoch(epoch)), offset: Offset(offset) };
+        for (earlier, later) in
+            [(end(150_000, 25), end(0, 70)), (end(0, 70), end(150_000, 70)), (end(0, 70), end(1, 25))]
+        {
+            assert_eq!((earlier.cmp_history(later), later.cmp_history(earlier)), (Ordering::Less, Ordering::Greater));
+        }
+    }
 
     #[test]
     fn the_later_epoch_wins_and_then_the_longer_log() {

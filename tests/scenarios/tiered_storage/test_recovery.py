@@ -258,6 +258,23 @@ def first_offset(node):
     return offset
 
 
+def test_segments_that_no_backup_knows_are_not_taken_for_expired(make_node, root, tmp_path):
+    node = started(make_node())
+    topic = Topic(node, "t", retention_ms=2**50).write(10).wait_until_remote()
+    delete_records(topic, 10)
+    backup = back_up(node, tmp_path / "backup")
+    topic.write(40).wait_until_remote()
+    directory = next(root.glob("t-*/0"))
+    shutil.copytree(directory, tmp_path / "late")
+    assert restore(node, backup, "--take-ownership").code == 0
+    [file.unlink() for file in directory.iterdir() if int(file.name[:20]) < 30]
+    same_topic(topic, started(node))
+    wait_for_error(node, "from offset 10 to 30")
+    node.broker.stop()
+    shutil.copytree(tmp_path / "late", directory, dirs_exist_ok=True)
+    same_topic(topic, started(node)).check_records(10)
+
+
 @pytest.mark.parametrize("retention_ms", [-1, 2**50])
 def test_segments_that_arrive_after_a_restore_are_reported_and_then_served(make_node, root, tmp_path, retention_ms):
     node = started(make_node())
@@ -381,6 +398,33 @@ def test_a_trial_that_took_the_store_does_not_cut_the_real_log(make_node, root):
     as_printed("take-ownership", real)
     same_topic(topic, started(real)).wait_until_remote().check_records()
     assert topic.segment_starts(root).count(20) == 2 and "recovery_hold" in health(real.broker)
+    real.broker.kill()
+    as_printed("restore", last := make_node(), root)
+    same_topic(topic, started(last)).check_records()
+
+
+def test_a_partition_that_is_added_again_goes_on_after_its_uploaded_records(make_node, root, tmp_path):
+    def grow():
+        assert node.ask(37, 3, Topics=[{"Name": "t", "Count": 2, "Assignments": None}], TimeoutMs=30000)["Results"][0]["ErrorCode"] == 0
+        return KafkaProducer(bootstrap_servers=node.broker.address)
+
+    topic = Topic(node := started(make_node()), "t").write(10).wait_until_remote()
+    backup = back_up(node, tmp_path / "backup")
+    node.broker.stop()
+    node.broker.start(**REGISTRY)
+    producer = grow()
+    for n in range(3):
+        producer.send("t", b"lost history", partition=1, timestamp_ms=int(time.time() * 1000) + n * 10**6).get(60)
+    producer.close()
+    wait_for(lambda: list(root.glob("t-*/1/*.rsm-manifest")), "an upload")
+    Registry(node.broker).register("later", record("later"))
+    wait_for_catalog(root, b"later")
+    notes = restore(node, backup, "--take-ownership").out
+    assert "Add them again" in notes and "schemas of a _schemas that the backup lacks" in notes
+    same_topic(topic, started(node))
+    producer = grow()
+    assert producer.send("t", b"new", partition=1).get(60).offset > 0
+    producer.close()
 
 
 def roll_back(node, tmp_path, is_running=False):

@@ -136,7 +136,10 @@ async fn run_workload(cluster: Rc<Cluster>, situation: Situation, following: run
         uploads.check_no_offset_is_reused(&cluster, store);
         if disaster.is_none() {
             step("deleting the tiered topic", workload::delete_topic(&cluster)).await;
-            eventually(|| tiered::is_empty(store)).await;
+            // As in Kafka, a partition without any recorded segment keeps its objects.
+            if tiered::are_uploads_on_record(&cluster) {
+                eventually(|| tiered::is_empty(store)).await;
+            }
         }
     }
     cluster.finish();

@@ -111,11 +111,7 @@ impl Uploads {
     /// No election, however unclean, gives the offset of an uploaded batch to another. A deposed leader's late upload does not
     /// count, nor one whose record `__remote_log_metadata` may have lost.
     pub fn check_no_offset_is_reused(&self, cluster: &Cluster, store: &MemoryStore) {
-        let is_recorded = |index| {
-            cluster.metadata().partition(REMOTE_LOG_METADATA_TOPIC, index).is_none()
-                || cluster.is_durable(REMOTE_LOG_METADATA_TOPIC, index)
-        };
-        for partition in (0..PARTITIONS).filter(|_| !cluster.features.rival && (0..2).all(is_recorded)) {
+        for partition in (0..PARTITIONS).filter(|_| !cluster.features.rival && are_uploads_on_record(cluster)) {
             let (name, stored) = (partition_name(partition), stored_batches(store, partition));
             let mut all =
                 Vec::from_iter(cluster.brokers().iter().flat_map(|node| replica_log::read(node.machine, &name)));
@@ -129,6 +125,14 @@ impl Uploads {
             }
         }
     }
+}
+
+/// False if `__remote_log_metadata` may have lost records, as by an unclean election.
+pub fn are_uploads_on_record(cluster: &Cluster) -> bool {
+    (0..2).all(|index| {
+        cluster.metadata().partition(REMOTE_LOG_METADATA_TOPIC, index).is_none()
+            || cluster.is_durable(REMOTE_LOG_METADATA_TOPIC, index)
+    })
 }
 
 /// After the topic's deletion.

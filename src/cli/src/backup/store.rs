@@ -3,12 +3,13 @@
 use super::log_dir_in;
 use crate::remote_ownership::{OwnershipArguments, open_store, warn_of_missing_keys};
 use corelog_base::Uuid;
-use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
+use corelog_base::topic::{REMOTE_LOG_METADATA_TOPIC, SCHEMAS_TOPIC};
 use corelog_config::{Config, Role};
 use corelog_log_dirs::remote_owner::OwnerFile;
 use corelog_log_dirs::{all_dirs, read_meta, tiered};
 use corelog_metadata::MetadataImage;
 use corelog_metadata::store::peek;
+use corelog_remote_storage::catalog::{self, Subject};
 use corelog_remote_storage::ownership::{self, READ_ONLY, Standing};
 use corelog_remote_storage::{RemoteStorage, block_on};
 use std::path::Path;
@@ -43,6 +44,7 @@ pub(super) fn compare_with_store(
     }));
     if let Some(log) = &image {
         notes.extend(known.iter().filter_map(|(name, id)| later_change(&storage, log.image(), name, *id)));
+        notes.extend(later_schemas(&storage, log.image()));
     }
     notes.extend(block_on(warn_of_missing_keys(&storage, &meta.cluster_id)));
     Ok(notes)
@@ -57,17 +59,26 @@ pub(super) fn has_used_a_store(backup: &Path, dirs: usize) -> bool {
 /// What the store shows of a topic that the backup's metadata does not.
 fn later_change(storage: &RemoteStorage, image: &MetadataImage, name: &str, id: Uuid) -> Option<String> {
     let needed = block_on(storage.list_partitions(name, id)).ok()?.into_iter().max()?.saturating_add(1);
+    if !tiered::is_tiered(image, name) {
+        return Some(format!(
+            "{name} got {}=true after the backup. The restored node will not serve those records of the object store, and will \
+             use their offsets again. corelog restore --from reads them.",
+            tiered::KEY
+        ));
+    }
     let lacks_partitions = image.topic_by_id(&id)?.partition(needed - 1).is_none();
-    let changes = [
-        lacks_partitions.then(|| format!("{needed} partitions")),
-        (!tiered::is_tiered(image, name)).then(|| format!("{}=true", tiered::KEY)),
-    ];
-    let changes = Vec::from_iter(changes.into_iter().flatten()).join(" and ");
-    (!changes.is_empty()).then(|| {
-        format!(
-            "{name} got {changes} after the backup. The restored node will not serve those records of the object store, and will \
-             use their offsets again. corelog restore --from reads them."
-        )
+    lacks_partitions
+        .then(|| format!("{name} got {needed} partitions after the backup. Add them again to serve their records."))
+}
+
+fn later_schemas(storage: &RemoteStorage, image: &MetadataImage) -> Option<String> {
+    let known = image.topic_by_name(SCHEMAS_TOPIC).map(|topic| topic.id);
+    let subjects = block_on(catalog::list(storage)).ok()?.into_keys();
+    let ids = Vec::from_iter(
+        subjects.filter_map(|it| if let Subject::Schemas { topic_id } = it { Some(topic_id) } else { None }),
+    );
+    (!ids.is_empty() && known.is_none_or(|id| !ids.contains(&id))).then(|| {
+        format!("The object store has schemas of a {SCHEMAS_TOPIC} that the backup lacks. corelog restore --from reads them.")
     })
 }
 

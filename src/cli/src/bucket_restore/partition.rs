@@ -3,6 +3,7 @@
 use corelog_base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use corelog_log::format::epochs::Epochs;
 use corelog_log::format::snapshot;
+use corelog_remote_log::LogEnd;
 use corelog_remote_storage::{ErrorKind, SegmentMetadata, StorageError};
 use std::ops::Range;
 
@@ -39,9 +40,8 @@ pub(super) struct CatalogStart {
 
 /// The segment with which the log ends. After an unclean election that is not the one with the highest offset.
 pub(super) fn last_segment(segments: &[SegmentMetadata]) -> Option<&SegmentMetadata> {
-    segments
-        .iter()
-        .max_by_key(|segment| (epoch_at(segment, segment.end_offset), segment.end_offset, segment.segment.id))
+    let end = |it: &SegmentMetadata| LogEnd { epoch: epoch_at(it, it.end_offset), offset: it.end_offset };
+    segments.iter().max_by(|a, b| end(a).cmp_history(end(b)).then(a.segment.id.cmp(&b.segment.id)))
 }
 
 fn epoch_at(segment: &SegmentMetadata, offset: Offset) -> Option<LeaderEpoch> {

@@ -3,7 +3,7 @@
 use super::placement::{Placer, Unresponsive};
 use crate::controller::{Decision, Mode, RECORDS_PER_REQUEST_MAX, Refusal};
 use corelog_base::ErrorCode;
-use corelog_metadata::{MetadataImage, MetadataRecord};
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionRegistration, recovery};
 use corelog_protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use corelog_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use corelog_security::quota::MutationQuota;
@@ -71,6 +71,8 @@ fn add(
     }
     let first = topic.partitions.values().next();
     let factor = first.map_or(1, |first| first.replicas.len().saturating_sub(first.removing_replicas.len()));
+    // The history that a recovery has lost may have had these partitions, in the first epochs.
+    let leader_epoch = first.map(|it| it.leader_epoch).filter(|epoch| epoch.0 >= recovery::EPOCH_STEP);
     let version = image.metadata_version();
     placer.begin_topic();
     let mut placed = (0..additional).map(|index| -> Result<MetadataRecord, Refusal> {
@@ -89,6 +91,8 @@ fn add(
                 placer.place_manually(&assignment.broker_ids, present + index, Some(factor))?
             }
         };
+        let partition =
+            PartitionRegistration { leader_epoch: leader_epoch.unwrap_or(partition.leader_epoch), ..partition };
         Ok(partition.record(topic.id, present + index, version).into())
     });
     // Placement errors come before the limit and the quota. Automatic placement fails at the first partition or never,

@@ -83,7 +83,8 @@ impl Metadata {
             let mut found = self.read_unknown(segments).await?;
             found.retain(|metadata| metadata.end_offset >= log_start);
             let ends = found.iter().map(|metadata| (LogEnd::of_manifest(metadata), metadata.segment.clone()));
-            listed.last_unknown = listed.last_unknown.take().into_iter().chain(ends).max_by_key(|(end, _)| *end);
+            listed.last_unknown =
+                listed.last_unknown.take().into_iter().chain(ends).max_by(|a, b| a.0.cmp_history(b.0));
             if listed.unrecorded.is_none() && !found.is_empty() {
                 listed.unrecorded = self.record_finished(id, &found).await.err();
                 recorded += listed.unrecorded.as_ref().map_or(found.len(), |_| 0);

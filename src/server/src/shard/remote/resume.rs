@@ -27,6 +27,8 @@ pub struct ResumeRequest {
     pub id: TopicIdPartition,
     pub end: LogEnd,
     pub is_restored: bool,
+    /// It is empty, in a recovered cluster. The lost history may have had the partition too.
+    may_have_predecessor: bool,
     topic: Arc<str>,
     is_tiered: bool,
     log_start: Offset,
@@ -43,6 +45,7 @@ impl ResumeRequest {
             id: partition.id,
             end: partition.log_end(),
             is_restored: partition.is_restored(),
+            may_have_predecessor: partition.end_offset() == Offset::ZERO && partition.is_inherited(LeaderEpoch(0)),
             topic: partition.name.topic.clone(),
             is_tiered: partition.is_tiered(),
             log_start: partition.start_offset(),
@@ -140,7 +143,8 @@ impl Metadata {
         let may_be_ahead = |it: &Segment| it.state == SegmentState::CopyStarted && it.end > request.end.offset;
         let is_complete =
             is_caught_up && self.logs.index().segments(id).is_some_and(|it| !it.unfinished().any(may_be_ahead));
-        let is_metadata_enough = is_complete && !request.is_restored && self.logs.ownership.is_settled();
+        let is_metadata_enough =
+            is_complete && !request.is_restored && !request.may_have_predecessor && self.logs.ownership.is_settled();
         let mut last_unknown = None;
         if !is_metadata_enough && self.is_own_store().await? {
             let stored = match self.logs.storage.list_segments(&request.topic, id).await {
@@ -175,7 +179,7 @@ impl Metadata {
                 segments.deleted_end(),
             )
         });
-        let last = last_known.into_iter().chain(last_unknown).max_by_key(|(end, _)| *end);
+        let last = last_known.into_iter().chain(last_unknown).max_by(|a, b| a.0.cmp_history(b.0));
         let uploaded_epoch = last.as_ref().and_then(|(end, _)| end.epoch);
         // A copy writes in a far later epoch, which does not make its history the true one. Its segments stay in the store.
         let is_of_copy = |end: LogEnd| request.end.epoch.zip(end.epoch).is_some_and(|(own, it)| is_inherited(own, it));
