@@ -61,6 +61,8 @@ pub struct Shared {
     pub is_stopping: AtomicBool,
     /// This broker has lost the controller, and either is fenced or cannot store sessions.
     pub is_isolated: AtomicBool,
+    /// A feed holds a clone for each leader that does not answer.
+    pub unreachable_leaders: Arc<()>,
 }
 
 /// One core's part.
@@ -86,6 +88,10 @@ pub struct Context {
 }
 
 impl Shared {
+    pub fn reaches_all_leaders(&self) -> bool {
+        Arc::strong_count(&self.unreachable_leaders) == 1
+    }
+
     pub fn new(config: Arc<MqttConfig>, node: &LocalNode) -> Self {
         let mut random = [0; 8];
         process::random_bytes(&mut random);
@@ -113,6 +119,7 @@ impl Shared {
             is_started: false.into(),
             is_stopping: false.into(),
             is_isolated: false.into(),
+            unreachable_leaders: Arc::default(),
             config,
         }
     }

@@ -17,6 +17,8 @@ from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.errors import InvalidTopicError
 from paho.mqtt.subscribeoptions import SubscribeOptions
 
+from scenarios.cluster.test_cluster_links import behind_links
+
 pytestmark = pytest.mark.corelog
 TOPIC, GROUP, READ, WRITE, DENIED = 2, 3, 3, 4, 0x87
 
@@ -346,6 +348,31 @@ def test_a_stored_will_needs_its_acl_when_it_is_published(make_broker):
         node.kill()
     node.start()
     eventually(lambda: dropped(node, "publish_denied") == 1, "the will is counted")
+
+
+@pytest.mark.parametrize("sessions_leader, jobs_leader", [(1, 2), (2, 1)])
+def test_a_broker_that_does_not_reach_one_leader_holds_up_no_jobs(make_cluster, sessions_leader, jobs_leader):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], min_insync_replicas=1)
+    links = behind_links(cluster)
+    for broker in cluster.brokers:
+        mqtt.listen(broker)
+    cluster.start().create_topic("mqtt", [[jobs_leader]])
+    for topic in ("__mqtt_sessions", "__mqtt_retained"):
+        cluster.create_topic(topic, [[sessions_leader]], cleanup_policy="compact")
+    with Client(cluster[1], timeout=90) as worker, Client(cluster[1]) as source:
+        cut_off = Client(cluster[2])
+        worker.subscribe("$share/g/jobs/#"), cut_off.subscribe("$share/g/jobs/#")
+        consumer = KafkaConsumer(bootstrap_servers=cluster.address, auto_offset_reset="earliest", consumer_timeout_ms=60_000)
+        consumer.assign([TopicPartition("__mqtt_sessions", 0)])
+        assert any(it.value is None and it.key[-16:-8] == (2).to_bytes(8, "big") for it in consumer), "a heartbeat of broker 2"
+        consumer.close()
+        links[1].reset(reject=True)
+        jobs, received = {b"%d" % n for n in range(120)}, set()
+        source.publish_all([(f"jobs/{it.decode()}", it) for it in jobs])
+        while received != jobs:
+            received.add(worker.receive().payload)
+        assert "taking over its part" in cluster[1].read_log()
+        cut_off.close()
 
 
 def test_removed_records_count_once_and_a_qos_1_device_gets_no_pubrel(node):

@@ -211,6 +211,13 @@ impl Feed {
 
     async fn follow(self: Rc<Self>, broker: BrokerId, mut led: Vec<Leader>, sink: Sink) {
         let (mut connection, mut failure) = (BrokerConnection::default(), None);
+        let mut unreachable = None;
+        let mut set_reached = |is_reached: bool| {
+            drop(std::mem::replace(
+                &mut unreachable,
+                (!is_reached).then(|| self.context.shared.unreachable_leaders.clone()),
+            ));
+        };
         led.iter().for_each(|it| self.add_if_new(it.id, it.epoch));
         let mut unchecked = Vec::from_iter(led.extract_if(.., |it| self.epoch(&it.id) != Some(it.epoch)));
         loop {
@@ -220,6 +227,7 @@ impl Feed {
             }
             if led.is_empty() {
                 self.update_health(&mut failure, Some(ErrorCode::NetworkException));
+                set_reached(false);
                 back_off().await;
                 continue;
             }
@@ -228,6 +236,7 @@ impl Feed {
             let wait = if unchecked.is_empty() { FETCH_WAIT } else { SHORT_FETCH_WAIT };
             let (chunks, error) = self.fetch(&mut connection, broker, &led, wait).await;
             self.update_health(&mut failure, error);
+            set_reached(error != Some(ErrorCode::NetworkException));
             let ends: Vec<_> = chunks.iter().map(|chunk| (chunk.partition, chunk.next)).collect();
             if !chunks.is_empty() {
                 sink(chunks).await;

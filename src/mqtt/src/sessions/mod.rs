@@ -5,8 +5,10 @@
 
 mod auxiliary;
 mod fencing;
+mod heartbeats;
 mod janitor;
 mod mappings;
+mod members;
 mod operations;
 mod progress;
 mod record;
@@ -19,13 +21,13 @@ mod tests;
 
 pub use auxiliary::{Deal, Notice};
 pub use fencing::register_producer;
+pub use heartbeats::HEARTBEAT_INTERVAL;
 pub use operations::{SessionInfo, SessionPage};
 pub use record::{Content, Holder, Key, SLICES, Will};
 pub use replay::Update;
 pub use state::{Assignment, Intent, SavedDelivery, SavedSubscription, Share, State};
 
 use crate::access::may_publish_will;
-use crate::codec::Reader;
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, poll_until, within};
 use crate::log::{AppendError, Feed, NewRecord, Position, Receipt, Revocation, Sink, Start, state_partition};
 use crate::publishing::Publishing;
@@ -99,6 +101,7 @@ pub struct Sessions {
     producers: fencing::Producers,
     revoked: RefCell<revoked::RevokedHolders>,
     periods: RefCell<mappings::Periods>,
+    heartbeats: RefCell<heartbeats::Heartbeats>,
     /// The holders that have a record of their progress.
     with_progress: RefCell<BTreeSet<(Key, Holder)>>,
     /// Those that any holder has named.
@@ -131,6 +134,7 @@ impl Sessions {
             producers,
             revoked,
             periods,
+            heartbeats: RefCell::default(),
             with_progress,
             brokers_seen,
             observers,
@@ -339,29 +343,8 @@ impl Sessions {
         self.write(&Key::Slice { group: "".into(), index: 0 }, Holder { process: 0, id: 0 }, None)
     }
 
-    /// The members of a shared subscription that are connected to other live brokers, with their states.
-    pub fn remote_members(&self, group: &str) -> Vec<(Key, Holder, State)> {
-        let table = self.table.borrow();
-        let entries = table
-            .connected_members(group)
-            .filter(|(_, it)| it.value.broker.0 != self.context.broker_id() && self.is_alive(it));
-        entries
-            .filter_map(|(key, it)| Some((key.clone(), it.holder, State::decode(&it.value.content.state).ok()?)))
-            .collect()
-    }
-
     pub fn is_held(&self, key: &Key) -> bool {
         self.table.borrow().entries(key).iter().any(|it| it.value.phase != Phase::Offline && self.is_alive(it))
-    }
-
-    /// Whether a holder is connected to a live broker.
-    pub fn is_connected(&self, key: &Key, holder: Holder) -> bool {
-        self.table.borrow().entry(key, holder).is_some_and(|it| it.value.phase == Phase::Connected && self.is_alive(it))
-    }
-
-    /// Whether a holder was still connected when its broker was fenced.
-    pub fn has_died(&self, key: &Key, holder: Holder) -> bool {
-        self.table.borrow().entry(key, holder).is_some_and(|it| !self.is_alive(it))
     }
 
     /// Notices arrive in the order of these calls.
@@ -372,32 +355,6 @@ impl Sessions {
     /// Whether this process cleans up after `broker`: it is this one, or has left the cluster.
     fn succeeds(&self, broker: BrokerId) -> bool {
         broker == self.context.broker_id() || self.context.node.with_image(|image| image.broker(broker).is_none())
-    }
-
-    /// The live brokers to which members of a shared subscription are connected, in order.
-    pub fn brokers_of(&self, group: &str) -> Vec<BrokerId> {
-        let table = self.table.borrow();
-        let brokers = table.members(group).into_iter().flat_map(|members| members.keys().flatten());
-        brokers.copied().filter(|id| *id == self.context.broker_id() || self.registration(*id).is_some()).collect()
-    }
-
-    pub fn has_state(&self, key: &Key) -> bool {
-        self.table.borrow().entries(key).iter().any(Entry::has_state)
-    }
-
-    /// A member's shared subscriptions, unless its session is changing hands.
-    pub fn stored_shares(&self, key: &Key) -> Option<Vec<Share>> {
-        match self.table.borrow().settled(key).ok()? {
-            Some(entry) => Some(State::decode(&entry.value.content.state).ok()?.shares),
-            None => Some(Vec::new()),
-        }
-    }
-
-    /// A slice's assignments; none while it is changing hands.
-    pub fn stored_assignments(&self, key: &Key) -> Vec<Assignment> {
-        let table = self.table.borrow();
-        let entry = table.settled(key).ok().flatten();
-        entry.and_then(|it| Assignment::read_all(&mut Reader(&it.value.content.state)).ok()).unwrap_or_default()
     }
 
     pub fn holder(&self, id: u64) -> Holder {

@@ -96,6 +96,9 @@ impl Sessions {
         let key = record.key.unwrap_or_default();
         if key.first() != Some(&auxiliary::VERSION) {
             let (key, holder) = Key::decode(key)?;
+            if self.apply_heartbeat(&key, holder) {
+                return Ok(());
+            }
             let latest = || self.table.borrow().latest_state(&key).map(|it| it.offset);
             let before = latest();
             self.apply_entry(&key, holder, offset, record.value.map(Value::decode).transpose()?);

@@ -115,6 +115,10 @@ impl Table {
         self.groups.get(group)
     }
 
+    pub fn has_members_on(&self, broker: BrokerId) -> bool {
+        self.groups.values().any(|members| members.contains_key(&Some(broker)))
+    }
+
     pub fn after(&self, key: Option<&Key>) -> impl Iterator<Item = (&Key, &Vec<Entry>)> {
         self.sessions.range((key.map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded))
     }

@@ -11,7 +11,7 @@ mod slice;
 use crate::codec::SubscriptionOptions;
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, poll_until, within};
 use crate::delivery::{Delivery, Fanout, Ticket};
-use crate::sessions::{Holder, Key, SLICES, Sessions};
+use crate::sessions::{HEARTBEAT_INTERVAL, Holder, Key, SLICES, Sessions};
 use corelog_base::java_hash::partition_of_key;
 use corelog_ring::runtime;
 use futures_lite::future::or;
@@ -82,6 +82,7 @@ impl Groups {
     /// Takes the slices that fall to this broker, until it is dropped.
     pub async fn run(self: Rc<Self>) {
         let _adopting = runtime::spawn(orphans::run(self.clone()));
+        let _heartbeats = self.context.node.is_member().then(|| runtime::spawn(self.clone().write_heartbeats()));
         remote::take_notices(&self);
         loop {
             let changed = self.sessions.members_changed.listen();
@@ -93,6 +94,16 @@ impl Groups {
             self.slices.borrow().values().for_each(|slice| slice.take_back_from_lost(&self.sessions));
             self.slices.borrow().values().for_each(|slice| slice.forget_taken(&self));
             or(changed, runtime::sleep(RETRY_INTERVAL)).await;
+        }
+    }
+
+    async fn write_heartbeats(self: Rc<Self>) {
+        loop {
+            while self.groups.borrow().is_empty() {
+                runtime::sleep(RETRY_INTERVAL).await;
+            }
+            self.sessions.write_heartbeat().await;
+            runtime::sleep(HEARTBEAT_INTERVAL).await;
         }
     }
 
@@ -149,7 +160,7 @@ impl Groups {
             let is_assigned = assigned == Some(&self.context.broker_id()) && !group.members.borrow().is_empty();
             if let Some(slice) = held.upgrade() {
                 slice.is_assigned.set(is_assigned);
-            } else if is_assigned && !self.sessions.is_held(&Key::Slice { group: text.clone(), index }) {
+            } else if is_assigned && !self.sessions.is_served(&Key::Slice { group: text.clone(), index }) {
                 *held = Rc::downgrade(&Slice::start(self, group, text, index));
             }
         }

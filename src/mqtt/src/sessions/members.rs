@@ -1,0 +1,71 @@
+//! What shared subscriptions ask about their members and slices. A stalled broker counts as dead here.
+
+use super::record::{Holder, Key, Phase};
+use super::table::Entry;
+use super::{Assignment, Sessions, Share, State};
+use crate::codec::Reader;
+use corelog_base::BrokerId;
+
+impl Sessions {
+    /// The members of a shared subscription that are connected to other live brokers, with their states.
+    pub fn remote_members(&self, group: &str) -> Vec<(Key, Holder, State)> {
+        let table = self.table.borrow();
+        let entries = table
+            .connected_members(group)
+            .filter(|(_, it)| it.value.broker.0 != self.context.broker_id() && self.is_serving(it));
+        entries
+            .filter_map(|(key, it)| Some((key.clone(), it.holder, State::decode(&it.value.content.state).ok()?)))
+            .collect()
+    }
+
+    /// Whether a slice has a holder that deals its messages.
+    pub fn is_served(&self, key: &Key) -> bool {
+        self.table.borrow().entries(key).iter().any(|it| it.value.phase != Phase::Offline && self.is_serving(it))
+    }
+
+    /// Whether a holder is connected to a live broker.
+    pub fn is_connected(&self, key: &Key, holder: Holder) -> bool {
+        self.table
+            .borrow()
+            .entry(key, holder)
+            .is_some_and(|it| it.value.phase == Phase::Connected && self.is_serving(it))
+    }
+
+    /// Whether a holder was still connected when its broker was fenced or stalled.
+    pub fn has_died(&self, key: &Key, holder: Holder) -> bool {
+        self.table.borrow().entry(key, holder).is_some_and(|it| !self.is_serving(it))
+    }
+
+    /// The live brokers to which members of a shared subscription are connected, in order.
+    pub fn brokers_of(&self, group: &str) -> Vec<BrokerId> {
+        let table = self.table.borrow();
+        let brokers = table.members(group).into_iter().flat_map(|members| members.keys().flatten());
+        brokers
+            .copied()
+            .filter(|id| *id == self.context.broker_id() || self.registration(*id).is_some() && !self.is_stalled(*id))
+            .collect()
+    }
+
+    pub fn has_state(&self, key: &Key) -> bool {
+        self.table.borrow().entries(key).iter().any(Entry::has_state)
+    }
+
+    /// A member's shared subscriptions, unless its session is changing hands.
+    pub fn stored_shares(&self, key: &Key) -> Option<Vec<Share>> {
+        match self.table.borrow().settled(key).ok()? {
+            Some(entry) => Some(State::decode(&entry.value.content.state).ok()?.shares),
+            None => Some(Vec::new()),
+        }
+    }
+
+    /// A slice's assignments; none while it is changing hands.
+    pub fn stored_assignments(&self, key: &Key) -> Vec<Assignment> {
+        let table = self.table.borrow();
+        let entry = table.settled(key).ok().flatten();
+        entry.and_then(|it| Assignment::read_all(&mut Reader(&it.value.content.state)).ok()).unwrap_or_default()
+    }
+
+    fn is_serving(&self, entry: &Entry) -> bool {
+        self.is_alive(entry) && !self.is_stalled(entry.value.broker.0)
+    }
+}
