@@ -35,8 +35,7 @@ impl SegmentTime {
         let mut from = floor.map_or(0, |(entry, _)| u64::from(entry.position));
         loop {
             let mut batches = IntactBatches::new(file.clone(), from..file.len()?.min(size.into()), base, None);
-            let (mut found, mut intact_bytes, mut has_indexed) =
-                (Self { is_short: size == 0, ..Self::default() }, 0, false);
+            let (mut found, mut intact_bytes, mut has_indexed) = (Self { is_short: true, ..Self::default() }, 0, false);
             while let Some(batch) = batches.next_batch()? {
                 let timestamp = batch.max_timestamp;
                 has_indexed |=

@@ -483,8 +483,13 @@ impl SegmentRepair {
         if let Some(file) = self.file()? {
             self.unfilled.iter().try_for_each(|hole| kept.keep_bytes(&file, hole.bytes.clone(), hole.offsets.start))?;
         }
-        // The new segment takes the time of this file, which may be missing.
-        File::open(&self.segment.path(&self.dir), OpenMode::Create)?;
+        // The new segment takes the time of this file. Its loss or cut must not make it younger for retention.
+        let path = self.segment.path(&self.dir);
+        File::open(&path, OpenMode::Create)?;
+        if self.found_len < self.segment.written.size.into() {
+            let age = self.segment.age().unwrap_or(self.segment.written.created);
+            fs::set_mtime_ms(&path, age.0.min(fs::mtime_ms(&path)?))?;
+        }
         let size = self.found_len.min(self.segment.written.size.into()) as u32;
         let mut replacement = match output.finish(vec![ClosedSegment { size, ..self.known }], self.end()) {
             Err(CleanError::Uncleanable { .. }) => return Ok(None),

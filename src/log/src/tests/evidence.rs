@@ -54,6 +54,22 @@ fn retention_goes_by_the_batches_whatever_the_time_index_says() {
 }
 
 #[test]
+fn a_segment_that_is_emptied_after_the_start_expires_with_the_next_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    for at in [500, 600] {
+        append(&mut log, batch(1, 10, at));
+        log.roll(now());
+    }
+    append(&mut log, batch(1, 10, 9000));
+    let path = log.file_of(Offset::ZERO);
+    log.close().unwrap();
+    let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
+    fs::write(path, "").unwrap();
+    assert_eq!(expired_after(&mut log, 1601), 2);
+}
+
+#[test]
 fn a_segment_that_has_lost_its_youngest_records_expires_with_the_next_one() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path(), &LogConfig::default(), CLEAN);
@@ -469,7 +485,7 @@ fn a_wrong_base_offset_is_corrected_between_two_batches_and_does_not_advance_the
         let mut bytes = intact.clone();
         bytes[intact.len() / count * damaged + byte] ^= 4;
         fs::write(&path, bytes).unwrap();
-        let log = open(dir.path(), &config, Recovery::From(Offset::ZERO));
+        let log = open(dir.path(), &config, UNCLEAN);
         assert_eq!(log.end_check().unwrap().run().unwrap(), end, "batch {damaged} of {count}");
         assert_eq!(fs::read(path).unwrap() == intact, damaged + 1 < count, "batch {damaged} of {count}");
     }
