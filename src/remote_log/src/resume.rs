@@ -4,7 +4,6 @@ use crate::{PartitionSegments, Segment};
 use corelog_base::{LeaderEpoch, Offset, TimestampMs};
 use corelog_metadata::recovery::is_inherited;
 use corelog_remote_storage::SegmentMetadata;
-use std::cmp::Ordering;
 use std::ops::Range;
 
 /// Where a log or a segment ends. Only committed records are uploaded, so of two ends the higher one has the true history.
@@ -24,11 +23,21 @@ impl LogEnd {
         Self { epoch: Some(segment.epoch_at(segment.end.plus(-1))), offset: segment.end }
     }
 
-    /// Orders histories. A later epoch wins, except across a recovery: the store's true owner goes on after its last record, so a
-    /// shorter history in a far later epoch is that of a copy from which the store was taken back.
-    pub fn cmp_history(self, other: Self) -> Ordering {
-        let is_across_recovery = self.epoch.zip(other.epoch).is_some_and(|(a, b)| is_inherited(a.min(b), a.max(b)));
-        if is_across_recovery { self.offset.cmp(&other.offset) } else { Ordering::Equal }.then(self.cmp(&other))
+    /// The ends with which the true history may end. There are several only if a recovery's history is shorter than one before it.
+    /// Offsets and epochs cannot tell which the store's owner has, so the caller takes the one that was uploaded last.
+    pub fn candidates<T>(ends: impl IntoIterator<Item = (Self, T)>) -> Vec<(Self, T)> {
+        let supersedes = |end: Self, other: Self| {
+            let is_across_recovery = other.epoch.zip(end.epoch).is_some_and(|(old, new)| is_inherited(old, new));
+            end >= other && (end.offset >= other.offset || !is_across_recovery)
+        };
+        let mut candidates = Vec::<(Self, T)>::new();
+        for (end, item) in ends {
+            candidates.retain(|(other, _)| !supersedes(end, *other));
+            if !candidates.iter().any(|(other, _)| supersedes(*other, end)) {
+                candidates.push((end, item));
+            }
+        }
+        candidates
     }
 
     /// Whether a log with this end has to go on after `uploaded`.
@@ -38,11 +47,10 @@ impl LogEnd {
 }
 
 impl PartitionSegments {
-    /// The finished segment with which the latest history ends. After an unclean election another may have higher offsets.
-    pub fn last_from(&self, log_start: Offset) -> Option<(LogEnd, &Segment)> {
-        self.finished_from(log_start)
-            .map(|segment| (LogEnd::of_segment(segment), segment))
-            .max_by(|a, b| a.0.cmp_history(b.0))
+    /// The finished segments with which the true history [may end](LogEnd::candidates). After an unclean election another may have
+    /// higher offsets.
+    pub fn last_from(&self, log_start: Offset) -> Vec<(LogEnd, &Segment)> {
+        LogEnd::candidates(self.finished_from(log_start).map(|segment| (LogEnd::of_segment(segment), segment)))
     }
 }
 
@@ -82,12 +90,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn across_a_recovery_the_longer_history_wins() {
+    fn only_a_shorter_history_after_a_recovery_leaves_a_choice() {
         let end = |epoch, offset| LogEnd { epoch: Some(LeaderEpoch(epoch)), offset: Offset(offset) };
-        for (earlier, later) in
-            [(end(150_000, 25), end(0, 70)), (end(0, 70), end(150_000, 70)), (end(0, 70), end(1, 25))]
-        {
-            assert_eq!((earlier.cmp_history(later), later.cmp_history(earlier)), (Ordering::Less, Ordering::Greater));
+        for (later, count) in [(end(150_000, 25), 2), (end(150_000, 70), 1), (end(1, 25), 1)] {
+            for ends in [[end(0, 20), end(0, 70), later], [later, end(0, 70), end(0, 20)]] {
+                let candidates = LogEnd::candidates(ends.map(|it| (it, ())));
+                assert!(candidates.len() == count && candidates.contains(&(later, ())), "{ends:?}");
+            }
         }
     }
 

@@ -403,6 +403,54 @@ def test_a_trial_that_took_the_store_does_not_cut_the_real_log(make_node, root):
     same_topic(topic, started(last)).check_records()
 
 
+def test_a_longer_history_that_arrives_late_does_not_replace_the_owners(make_node, root, tmp_path):
+    old, new, last = started(make_node()), make_node(), make_node()
+    topic = Topic(old, "t").write(60).wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    old.broker.kill()
+    shutil.copytree(directory := next(root.glob("t-*/0")), tmp_path / "late")
+    [file.unlink() for file in directory.iterdir() if int(file.name[:20]) >= 20]
+    as_printed("restore", new, root)
+    topic = same_topic(topic, started(new), 20).write(20).wait_until_remote()
+    new.broker.kill()
+    shutil.copytree(tmp_path / "late", directory, dirs_exist_ok=True)
+    assert "also has a history up to offset 60" in as_printed("restore", last, root)
+    same_topic(topic, started(last)).check_records()
+
+
+def test_the_backup_of_a_rehearsal_restores_as_a_copy(make_node, root, tmp_path):
+    original, copy = started(make_node()), make_node()
+    Topic(original, "t").write(10).wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    original.broker.kill()
+    as_printed("rehearse", copy, root)
+    assert "read-only copy" in restore(copy, back_up(started(copy), tmp_path / "backup")).out
+    wait_for_error(started(copy), "read-only copy")
+
+
+def test_a_recovery_is_not_accepted_while_a_log_cannot_be_opened(make_node, tmp_path):
+    node = started(make_node())
+    Topic(node, "t", **LOCAL).write(5)
+    assert restore(node, back_up(node, tmp_path / "backup"), "--take-ownership").code == 0
+    (segment := node.broker.data / f"t-0/{0:020}.log").unlink()
+    segment.symlink_to(segment)
+    refused = accept("accept", started(node).broker)
+    assert refused.code != 0 and "t-0" in refused.out
+
+
+def test_an_emptied_broker_goes_on_after_uploaded_records_that_were_all_deleted(make_cluster, root):
+    properties = {**plugin_properties(root, 1), "corelog.remote.catalog.interval.ms": 100}
+    cluster = make_cluster(CORELOG_NODE, controllers=[CORELOG_NODE], **properties).start()
+    topic = Topic(cluster, "t").write(20).wait_until_remote()
+    delete_records(topic, 20)
+    wait_for(lambda: not topic.objects(root), "the deletions")
+    wait_for_catalog(root, b'{"0":20}')
+    cluster[1].kill()
+    shutil.rmtree(cluster[1].data)
+    cluster[1].start()
+    topic.wait_for_offset(LATEST, 20)
+
+
 def test_a_partition_that_is_added_again_goes_on_after_its_uploaded_records(make_node, root, tmp_path):
     def grow():
         assert node.ask(37, 3, Topics=[{"Name": "t", "Count": 2, "Assignments": None}], TimeoutMs=30000)["Results"][0]["ErrorCode"] == 0

@@ -166,16 +166,6 @@ def test_a_copy_that_took_writes_and_then_the_store_hides_no_uploaded_record(mak
     assert list(copy.broker.data.glob("*-stray")), "the copy's own record is kept"
 
 
-def test_the_backup_of_a_rehearsal_asks_the_original_owner(make_node, root, tmp_path):
-    original, copy, second = started(make_node()), make_node(), make_node()
-    topic = Topic(original, "t").write(20).wait_until_remote()
-    wait_for_catalog(root, b'"t"')
-    as_printed("rehearse", copy, root)
-    same_topic(topic, started(copy))
-    run([CORELOG, "backup", "-c", properties_file(copy), tmp_path / "backup"])
-    assert "owner still runs" in run([CORELOG, "restore", "-c", properties_file(second), tmp_path / "backup"]).out
-
-
 @pytest.mark.parametrize("is_last_segment_damaged", [False, True])
 def test_a_lost_directory_with_a_raised_log_start_reuses_no_offset(make_node, root, is_last_segment_damaged):
     node = started(make_node())

@@ -73,7 +73,9 @@ impl Rollback {
         assert!(next_id > producer_id, "producer id {next_id} follows {producer_id} after {self:?}");
         pause(3000..4000).await;
         let stored = segments_with(store, &new.first);
-        assert_eq!(segments.difference(&stored).next(), None, "a segment is deleted during the hold after {self:?}");
+        // An upload that the kill interrupted goes once its segment has been uploaded again.
+        let deleted = segments.iter().find(|it| !stored.iter().any(|other| without_id(other) == without_id(it)));
+        assert_eq!(deleted, None, "a segment is deleted during the hold after {self:?}");
         uploaded.check_still_stored(cluster);
 
         retry(async || client.set(ALL_BROKERS, HOLD_KEY, "").await).await;
@@ -187,4 +189,10 @@ fn segments_with(store: &MemoryStore, offsets: &[i64]) -> BTreeSet<String> {
         stored.into_iter().filter(move |it| it.batch.offset == offset).map(|it| it.segment)
     };
     offsets.iter().enumerate().flat_map(of_partition).collect()
+}
+
+/// A segment's key up to its start offset.
+fn without_id(key: &str) -> &str {
+    const OFFSET_DIGITS: usize = 20;
+    &key[..key.rfind('/').unwrap() + 1 + OFFSET_DIGITS]
 }

@@ -1,7 +1,7 @@
 //! `corelog restore`. It never hard-links, so nothing that runs on the result can change the backup.
 
 use super::manifest::Manifest;
-use super::store::{compare_with_store, has_used_a_store};
+use super::store::{compare_with_store, has_used_a_store, is_of_read_only_copy};
 use super::{cannot, log_dir_in, require_empty, verify};
 use crate::arguments::NodeArguments;
 use crate::remote_ownership::{
@@ -56,7 +56,10 @@ pub fn restore(
     if !arguments.no_verify && verify(backup, out)?.findings > 0 {
         return Err("The backup is damaged; nothing was restored. --no-verify restores what there is".into());
     }
-    let notes = compare_with_store(config, backup, arguments.ownership)?;
+    let OwnershipArguments { take_ownership, read_only } = arguments.ownership;
+    let read_only = read_only || (!take_ownership && is_of_read_only_copy(backup, manifest.dirs.len()));
+    let ownership = OwnershipArguments { take_ownership, read_only };
+    let notes = compare_with_store(config, backup, ownership)?;
     notes.iter().for_each(|note| _ = writeln!(out, "{note}"));
     if is_dry_run {
         return Ok(format!(
@@ -73,8 +76,8 @@ pub fn restore(
     // No node starts without meta.properties, so those come last, and that of the metadata log last of all.
     for meta_properties in [false, true] {
         if meta_properties {
-            let is_copy = arguments.ownership.marks_read_only(config) && has_used_a_store(backup, manifest.dirs.len());
-            mark_as_recovered(config, arguments.ownership.read_only || is_copy)?;
+            let is_copy = ownership.marks_read_only(config) && has_used_a_store(backup, manifest.dirs.len());
+            mark_as_recovered(config, read_only || is_copy)?;
         }
         if meta_properties && is_tiered {
             mark_as_copy(config, true, source_of_copy(config))?;
@@ -99,7 +102,7 @@ pub fn restore(
     let cluster_id = read_meta(&config.metadata_log_dir).map_err(|error| error.to_string())?.cluster_id;
     let source = source_of_copy(config).unwrap_or(cluster_id);
     let node = Restored { config, storage: open_store(config), source: Some(&source), may_be_behind: true };
-    let outcome = format!("{restored} {}", block_on(node.settle(arguments.ownership, progress))?);
+    let outcome = format!("{restored} {}", block_on(node.settle(ownership, progress))?);
     Ok(format!("{}\n{HOLD_ADVICE}", outcome.trim_end()))
 }
 

@@ -56,6 +56,11 @@ pub(super) fn has_used_a_store(backup: &Path, dirs: usize) -> bool {
     logs.any(|log| log.image().topic_by_name(REMOTE_LOG_METADATA_TOPIC).is_some())
 }
 
+pub(super) fn is_of_read_only_copy(backup: &Path, dirs: usize) -> bool {
+    let mut files = (0..dirs).filter_map(|index| OwnerFile::read(&log_dir_in(backup, index)).ok()?);
+    files.any(|file| file.generation == READ_ONLY)
+}
+
 /// What the store shows of a topic that the backup's metadata does not.
 fn later_change(storage: &RemoteStorage, image: &MetadataImage, name: &str, id: Uuid) -> Option<String> {
     let needed = block_on(storage.list_partitions(name, id)).ok()?.into_iter().max()?.saturating_add(1);

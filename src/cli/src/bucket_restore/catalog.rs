@@ -138,7 +138,8 @@ impl Reader<'_> {
 /// A former leader's log start offset may be beyond records that its successor still has.
 fn merge(versions: Vec<Stored<BrokerCatalog>>) -> BrokerCatalog {
     let mut merged = BrokerCatalog::default();
-    for Stored { content: broker, .. } in versions {
+    let mut generations = BTreeMap::new();
+    for Stored { content: broker, generation, .. } in versions {
         for (group, topics) in broker.groups {
             for (topic, offsets) in topics {
                 merged.groups.entry(group.clone()).or_default().entry(topic).or_default().extend(offsets);
@@ -150,7 +151,11 @@ fn merge(versions: Vec<Stored<BrokerCatalog>>) -> BrokerCatalog {
                 let known_epoch =
                     merged.leader_epochs.entry(topic.clone()).or_default().entry(partition).or_insert(epoch);
                 let known_start = merged.log_starts.entry(topic.clone()).or_default().entry(partition).or_insert(start);
-                (*known_epoch, *known_start) = (epoch, start).max((*known_epoch, *known_start));
+                // A later owner may have begun from an older backup, in a lower epoch.
+                let is_later_owner = generations.insert((topic.clone(), partition), generation) < Some(generation);
+                if is_later_owner || (epoch, start) > (*known_epoch, *known_start) {
+                    (*known_epoch, *known_start) = (epoch, start);
+                }
             }
         }
     }
@@ -182,5 +187,7 @@ mod tests {
         };
         let merged = merge(vec![version(4, 10, Some(5)), version(3, 60, Some(50)), version(4, 12, None)]);
         assert_eq!((merged.log_starts["t"][&0], merged.groups["g"]["t"][&0].0), (12, 50));
+        let merged = merge(vec![version(9, 85, None), Stored { generation: 2, ..version(4, 15, None) }]);
+        assert_eq!(merged.log_starts["t"][&0], 15);
     }
 }

@@ -1,7 +1,7 @@
 //! Reads what each restored log needs besides its manifests. A damaged object costs only its own segment.
 
 use super::bucket::{Requests, TopicSegments};
-use super::partition::{CatalogStart, LastIndexes, RemoteLog, last_segment};
+use super::partition::{CatalogStart, LastIndexes, RemoteLog, last_candidates, last_segment};
 use super::plan::Plan;
 use corelog_base::{LeaderEpoch, Offset, TopicIdPartition};
 use corelog_log::format::snapshot;
@@ -43,6 +43,12 @@ impl Plan {
                 (catalog.log_starts.get(&last.partition.topic_id.to_string()), last.partition.partition);
             let offset = Offset(starts.and_then(|starts| starts.get(&index)).copied().unwrap_or(0));
             let log_start = CatalogStart { offset, is_chosen: is_catalog_chosen };
+            for (end, _) in last_candidates(&segments).iter().filter(|(_, it)| it.segment.id != last.id) {
+                self.notes.push(format!(
+                    "{}-{index} also has a history up to offset {}, which was uploaded earlier. It stays in the bucket.",
+                    last.topic, end.offset
+                ));
+            }
             let indexes = history.and_then(|history| LastIndexes::decode(&history, &snapshot?));
             let log = self.build_log(storage, segments, indexes, log_start).await.map_err(|error| error.to_string())?;
             self.note_lost_transactions(storage, &log).await.map_err(|error| error.to_string())?;

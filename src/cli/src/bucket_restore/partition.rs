@@ -40,8 +40,14 @@ pub(super) struct CatalogStart {
 
 /// The segment with which the log ends. After an unclean election that is not the one with the highest offset.
 pub(super) fn last_segment(segments: &[SegmentMetadata]) -> Option<&SegmentMetadata> {
-    let end = |it: &SegmentMetadata| LogEnd { epoch: epoch_at(it, it.end_offset), offset: it.end_offset };
-    segments.iter().max_by(|a, b| end(a).cmp_history(end(b)).then(a.segment.id.cmp(&b.segment.id)))
+    last_candidates(segments).into_iter().max_by_key(|(end, it)| (it.event_timestamp, *end)).map(|(_, it)| it)
+}
+
+/// Every node must choose the same among equal ones.
+pub(super) fn last_candidates(segments: &[SegmentMetadata]) -> Vec<(LogEnd, &SegmentMetadata)> {
+    let mut sorted = Vec::from_iter(segments.iter().map(|it| (LogEnd::of_manifest(it), it)));
+    sorted.sort_by_key(|(end, it)| (*end, it.segment.id));
+    LogEnd::candidates(sorted)
 }
 
 fn epoch_at(segment: &SegmentMetadata, offset: Offset) -> Option<LeaderEpoch> {

@@ -5,10 +5,12 @@ use crate::partition::Partition;
 use crate::shard::maintenance::recovery_hold::{held_end, holds_local_segments};
 use crate::shard::maintenance::retention::look_at_ages;
 use crate::shard::{Shard, call_all};
-use corelog_base::{Offset, TopicPartition};
+use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition};
+use corelog_metadata::MetadataImage;
 use corelog_metadata::recovery::{is_held, is_inherited};
 use corelog_remote_log::{Lineage, PartitionSegments, Segment};
 use corelog_ring::runtime;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 const LOGS_PER_TURN: usize = 64;
@@ -52,17 +54,31 @@ pub async fn held_logs(shard: &Rc<Shard>, with_ages: bool) -> Vec<HeldLog> {
     }
     let of_core = move |owner: Rc<Shard>| async move {
         let (ids, mut held) = (Vec::from_iter(owner.replicas.open().keys().copied()), Vec::new());
-        for (done, id) in (1..).zip(ids) {
-            if let Some(partition) = owner.partition(&id) {
+        for (done, id) in (1..).zip(&ids) {
+            if let Some(partition) = owner.partition(id) {
                 held.extend(held_log(&owner, &partition, with_ages).await);
             }
             if done % LOGS_PER_TURN == 0 {
                 runtime::yield_now().await;
             }
         }
-        held
+        (ids, held)
     };
-    call_all(shard, of_core).await.into_iter().flatten().flatten().collect()
+    let (open, held): (Vec<_>, Vec<_>) = call_all(shard, of_core).await.into_iter().flatten().unzip();
+    let (image, node) = (shard.image(), shard.shared.identity.node_id);
+    let unopened =
+        runtime::blocking_for_requests(move || unopened_logs(&image, node, open.into_iter().flatten().collect()));
+    held.into_iter().flatten().chain(unopened.await).collect()
+}
+
+/// Nothing is known of a log in a failed directory, and retention would apply to it when it returns.
+fn unopened_logs(image: &MetadataImage, node: BrokerId, open: BTreeSet<TopicIdPartition>) -> Vec<HeldLog> {
+    let unopened = image.partitions().filter(|(id, it)| it.replicas.contains(&node) && !open.contains(id));
+    let unknown = |id: TopicIdPartition| {
+        let name = TopicPartition { topic: image.topic_by_id(&id.topic_id)?.name.clone(), partition: id.partition };
+        Some(HeldLog { name, bytes: 0, expired_bytes: 0, next_start: Offset::ZERO, is_incomplete: true })
+    };
+    unopened.filter_map(|(id, _)| unknown(id)).collect()
 }
 
 async fn held_log(shard: &Rc<Shard>, partition: &Rc<Partition>, with_ages: bool) -> Option<HeldLog> {

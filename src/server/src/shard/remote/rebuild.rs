@@ -40,8 +40,8 @@ impl Rebuilds {
 pub(super) struct Listed {
     /// The start of its first complete segment.
     pub start: Option<Offset>,
-    /// The last of the segments that were unknown.
-    pub last_unknown: Option<(LogEnd, RemoteSegment)>,
+    /// The [candidates](LogEnd::candidates) for the last of the segments that were unknown.
+    pub last_unknown: Vec<(LogEnd, RemoteSegment)>,
     /// Why those could not all be recorded.
     pub unrecorded: Option<String>,
 }
@@ -77,14 +77,14 @@ impl Metadata {
     ) -> Result<Listed, String> {
         let complete = Vec::from_iter(stored.into_iter().filter(|it| it.is_complete).map(|it| it.segment));
         let unrecorded = self.logs.index().segments(id).is_none().then(|| "the metadata has not been read".to_owned());
-        let mut listed = Listed { start: complete.first().map(|it| it.start_offset), last_unknown: None, unrecorded };
+        let mut listed =
+            Listed { start: complete.first().map(|it| it.start_offset), last_unknown: Vec::new(), unrecorded };
         let mut recorded = 0;
         for segments in complete.chunks(MANIFESTS_AT_ONCE) {
             let mut found = self.read_unknown(segments).await?;
             found.retain(|metadata| metadata.end_offset >= log_start);
             let ends = found.iter().map(|metadata| (LogEnd::of_manifest(metadata), metadata.segment.clone()));
-            listed.last_unknown =
-                listed.last_unknown.take().into_iter().chain(ends).max_by(|a, b| a.0.cmp_history(b.0));
+            listed.last_unknown = LogEnd::candidates(listed.last_unknown.drain(..).chain(ends));
             if listed.unrecorded.is_none() && !found.is_empty() {
                 listed.unrecorded = self.record_finished(id, &found).await.err();
                 recorded += listed.unrecorded.as_ref().map_or(found.len(), |_| 0);

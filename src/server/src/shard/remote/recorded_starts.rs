@@ -4,7 +4,7 @@ use super::metadata::Metadata;
 use corelog_base::local::Lock;
 use corelog_base::{Offset, TopicIdPartition, Uuid};
 use corelog_remote_storage::catalog::{self, BrokerCatalog, Subject};
-use corelog_remote_storage::{RemoteStorage, StorageError};
+use corelog_remote_storage::{ErrorKind, RemoteStorage, StorageError};
 use corelog_ring::runtime;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,7 +13,8 @@ use std::time::Duration;
 /// The partitions that resume together share one read.
 const KEPT_FOR: Duration = Duration::from_secs(60);
 
-type Starts = BTreeMap<TopicIdPartition, Offset>;
+/// Each with the generation of its owner.
+type Starts = BTreeMap<TopicIdPartition, (u32, Offset)>;
 
 /// On the first core.
 #[derive(Default)]
@@ -23,12 +24,16 @@ pub(super) struct RecordedStarts {
 }
 
 impl Metadata {
-    /// The highest that any broker has recorded.
+    /// The highest that a broker of the latest owner has recorded.
     pub(super) async fn recorded_start(&self, id: TopicIdPartition) -> Result<Offset, String> {
         let recorded = &self.shard.remote.recorded_starts;
         let _turn = recorded.reading.lock().await;
         if recorded.starts.borrow().is_none() {
-            let starts = read(&self.logs.storage).await.map_err(|error| error.to_string())?;
+            let starts = match read(&self.logs.storage).await {
+                // The credentials need not allow a listing.
+                Err(error) if error.kind == ErrorKind::Misconfigured => Starts::new(),
+                read => read.map_err(|error| error.to_string())?,
+            };
             recorded.starts.replace(Some(starts));
             let shard = self.shard.clone();
             runtime::spawn_background(async move {
@@ -37,7 +42,7 @@ impl Metadata {
             })
             .detach();
         }
-        Ok(recorded.starts.borrow().as_ref().and_then(|it| it.get(&id).copied()).unwrap_or_default())
+        Ok(recorded.starts.borrow().as_ref().and_then(|it| it.get(&id)).map_or(Offset::ZERO, |(_, start)| *start))
     }
 }
 
@@ -47,11 +52,12 @@ async fn read(storage: &RemoteStorage) -> Result<Starts, StorageError> {
     for (_, objects) in series.iter().filter(|(subject, _)| matches!(subject, Subject::Broker { .. })) {
         let Some(version) = catalog::newest(storage, objects, i64::MAX, &mut Vec::new()).await? else { continue };
         let merge = move || {
+            let generation = version.generation;
             let topics = version.parse::<BrokerCatalog>().into_iter().flat_map(|it| it.content.log_starts);
             for (topic_id, offsets) in topics.filter_map(|(id, offsets)| Some((Uuid::parse(&id)?, offsets))) {
                 for (partition, offset) in offsets {
                     let known = starts.entry(TopicIdPartition { topic_id, partition }).or_default();
-                    *known = Offset(offset).max(*known);
+                    *known = (generation, Offset(offset)).max(*known);
                 }
             }
             starts

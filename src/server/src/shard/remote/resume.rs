@@ -145,7 +145,7 @@ impl Metadata {
             is_caught_up && self.logs.index().segments(id).is_some_and(|it| !it.unfinished().any(may_be_ahead));
         let is_metadata_enough =
             is_complete && !request.is_restored && !request.may_have_predecessor && self.logs.ownership.is_settled();
-        let mut last_unknown = None;
+        let mut last_unknown = Vec::new();
         if !is_metadata_enough && self.is_own_store().await? {
             let stored = match self.logs.storage.list_segments(&request.topic, id).await {
                 // Kafka and release 0.2.0 work without the right to list.
@@ -160,6 +160,10 @@ impl Metadata {
                 let first = self.first_stored(id, log_start, listed.start, &partial).await?;
                 let has_expired = request.retention.explains(log_start..first, self.logs.index().segments(id));
                 log_start = match first == log_start || has_expired {
+                    // All uploaded records may have been deleted. Their offsets must not be used again.
+                    _ if listed.start.is_none() && request.end.offset == Offset::ZERO => {
+                        self.recorded_start(id).await?.max(if has_expired { first } else { log_start })
+                    }
                     true => first,
                     // Objects that nobody has deleted may still arrive.
                     false => self.recorded_start(id).await?.clamp(log_start, first),
@@ -173,14 +177,15 @@ impl Metadata {
             }
             last_unknown = listed.last_unknown;
         }
-        let (last_known, deleted_end) = self.logs.index().segments(id).map_or((None, Offset::ZERO), |segments| {
+        let (last_known, deleted_end) = self.logs.index().segments(id).map_or((Vec::new(), Offset::ZERO), |segments| {
             (
-                segments.last_from(log_start).map(|(end, segment)| (end, segments.locate(segment))),
+                Vec::from_iter(segments.last_from(log_start).into_iter().map(|(end, it)| (end, segments.locate(it)))),
                 segments.deleted_end(),
             )
         });
-        let last = last_known.into_iter().chain(last_unknown).max_by(|a, b| a.0.cmp_history(b.0));
-        let uploaded_epoch = last.as_ref().and_then(|(end, _)| end.epoch);
+        let candidates = LogEnd::candidates(last_known.into_iter().chain(last_unknown));
+        let uploaded_epoch = candidates.iter().filter_map(|(end, _)| end.epoch).max();
+        let last = self.uploaded_last(candidates).await?;
         // A copy writes in a far later epoch, which does not make its history the true one. Its segments stay in the store.
         let is_of_copy = |end: LogEnd| request.end.epoch.zip(end.epoch).is_some_and(|(own, it)| is_inherited(own, it));
         let is_behind = |end: LogEnd| match request.is_restored {
@@ -203,6 +208,28 @@ impl Metadata {
             _ => None,
         };
         Ok(ResumePoint { truncation, has_local_records: false, uploaded_epoch, log_start })
+    }
+
+    async fn uploaded_last(
+        &self,
+        mut candidates: Vec<(LogEnd, RemoteSegment)>,
+    ) -> Result<Option<(LogEnd, RemoteSegment)>, String> {
+        if candidates.len() <= 1 {
+            return Ok(candidates.pop());
+        }
+        let mut dated = Vec::new();
+        for (end, segment) in candidates {
+            let uploaded_at = match self.logs.storage.read_metadata(segment.clone()).await {
+                Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Corrupt) => None,
+                read => Some(read.map_err(|error| error.to_string())?.event_timestamp),
+            };
+            dated.push((uploaded_at, end, segment));
+        }
+        let last = dated.into_iter().max_by_key(|(at, end, _)| (*at, *end)).map(|(_, end, segment)| (end, segment));
+        if let Some((_, segment)) = &last {
+            tracing::warn!(topic = %segment.topic, "the object store has several histories; keeping all, and following that of {segment}, which was uploaded last");
+        }
+        Ok(last)
     }
 
     /// The state after `last`, which ends `offsets`.
