@@ -6,7 +6,7 @@ use crate::topics::{TopicIndex, covers, template_covers};
 use corelog_base::Instant;
 use corelog_protocol::ApiKey;
 use corelog_ring::clock;
-use corelog_security::acl::{Authorizer, Operation, Requester, ResourceType};
+use corelog_security::acl::{Operation, Requester, ResourceType};
 use corelog_security::quota::{Bucket, ClientBuckets, QuotaType};
 use corelog_security::sasl::SaslListener;
 use corelog_security::{Principal, scram};
@@ -48,20 +48,6 @@ pub struct User {
 /// Whether clients may connect without a password or certificate.
 pub fn allows_anonymous(context: &Context) -> bool {
     context.config().allows_anonymous.unwrap_or_else(|| !is_secured(&context.node, context.config()))
-}
-
-/// For a will that is published after its connection has ended. The client's address is not stored, so ACLs for any address count.
-pub fn may_publish_will(context: &Context, user: Option<&str>, name: &str) -> bool {
-    let (Some(config), Some(route)) = (&context.node.shared().config.authorizer, context.shared.routing.route(name))
-    else {
-        return true;
-    };
-    let principal = user.map_or_else(Principal::anonymous, Principal::user);
-    context.node.with_image(|image| {
-        let host = SocketAddr::from(([0, 0, 0, 0], 0)).into();
-        let authorizer = Authorizer { config, acls: image.acls(), principal: &principal, host };
-        authorizer.may_allow_from_any_host(Operation::Write, ResourceType::Topic, context.shared.routing.name(route))
-    })
 }
 
 impl Access {

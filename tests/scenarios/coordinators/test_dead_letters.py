@@ -100,7 +100,7 @@ def test_copies_are_split_to_fit_and_one_that_cannot_fit_keeps_its_key(cluster):
     values = ["x" * (5000 if n == 7 else 600) for n in range(20)]
     clients.rdk_produce(cluster, "sizes", [("k", value) for value in values], codec="zstd")
     session(cluster, "sizes", REJECT, until=lambda acquired: acquired and acquired[-1]["LastOffset"] == 19)
-    assert [(it["key"], it["value"]) for it in letters(cluster, "dlq.small", 20)] == [(b"k", None) if n == 7 else (b"k", b"x" * 600) for n in range(20)]
+    assert [(it["key"], it["value"]) for it in letters(cluster, "dlq.small", 20)] == [(b"k", b"") if n == 7 else (b"k", b"x" * 600) for n in range(20)]
 
 
 @pytest.mark.corelog

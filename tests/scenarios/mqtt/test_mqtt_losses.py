@@ -375,6 +375,18 @@ def test_a_broker_that_does_not_reach_one_leader_holds_up_no_jobs(make_cluster, 
         cut_off.close()
 
 
+@pytest.mark.parametrize("expiry", [1, 600], ids=["expired", "clean start"])
+def test_the_jobs_of_a_persistent_worker_are_counted_when_its_session_ends(node, expiry):
+    with Client(node) as backend, Client(node, "worker", expiry=expiry) as worker:
+        worker.subscribe("$share/g/jobs", options=2)
+        backend.publish("jobs", b"job", 2)
+        worker.receive(ack=False)
+        worker.disconnect()
+    if expiry > 1:
+        Client(node, "worker").close()
+    eventually(lambda: dropped(node, "session_ended") >= 1, "the job is counted")
+
+
 def test_removed_records_count_once_and_a_qos_1_device_gets_no_pubrel(node):
     for n in range(20):
         with Client(node, f"d{n}", version=4, clean=False) as device, Client(node) as backend:

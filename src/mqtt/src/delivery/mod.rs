@@ -25,14 +25,18 @@ pub use stored::index_stored_sessions;
 pub use subscriber::Subscriber;
 
 use crate::codec::{Qos, RetainHandling, SubscriptionOptions};
-use crate::context::{OPERATION_TIMEOUT, Unavailable, poll_until, within};
+use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, poll_until, within};
 use crate::log::{self, Cursor, Position, READ_BYTES_MAX, TRUNCATED};
 use crate::message::{self, Message};
 use crate::sessions::{Holder, SAVED_MESSAGES_GUARANTEED, SavedDelivery};
 use crate::stats::DropReason;
 use corelog_base::topic::MQTT_RETAINED_TOPIC;
+use corelog_cluster::peer::leader::OffsetSpec;
+use corelog_ring::runtime;
+use futures_lite::future::or;
 use smallvec::SmallVec;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// For the broker's own subscriptions, which need a backlog and nothing else.
 pub const BROKER_OPTIONS: SubscriptionOptions = SubscriptionOptions {
@@ -120,6 +124,17 @@ impl Delivery {
     }
 }
 
+/// Returns `None` once a read has taken a while, and this broker misses a leader.
+async fn until_leader_is_missed<T>(context: &Context) -> Option<T> {
+    const PATIENCE: Duration = Duration::from_millis(200);
+    loop {
+        runtime::sleep(PATIENCE).await;
+        if !context.shared.reaches_all_leaders() {
+            return None;
+        }
+    }
+}
+
 /// Reads messages that some broker has delivered or dealt, and waits until this one can read them. `None` stands for one
 /// that is no longer in the log, or whose place has another record. `is_wanted` gets its MQTT topic, and whether a fingerprint
 /// proves it the same. It also fails while there is no memory for them.
@@ -135,17 +150,16 @@ pub async fn load(
         return Ok(loaded);
     }
     wanted.sort_by_key(|(_, it)| it.position);
-    let has_room = || wanted.len() <= SAVED_MESSAGES_GUARANTEED || !context.outbound.is_exhausted();
-    let in_turn = async {
-        loop {
-            poll_until(has_room).await;
-            let turn = fanout.catch_up_turn().lock().await;
-            if has_room() {
-                return turn;
-            }
+    let count = wanted.len();
+    let has_room = || count <= SAVED_MESSAGES_GUARANTEED || !context.outbound.is_exhausted();
+    let take_turn = async || loop {
+        poll_until(has_room).await;
+        let turn = fanout.catch_up_turn().lock().await;
+        if has_room() {
+            return turn;
         }
     };
-    let _turn = within(OPERATION_TIMEOUT, in_turn).await?;
+    let mut turn = within(OPERATION_TIMEOUT, take_turn()).await?;
     let (retained, held) = (log::state_partition(context, MQTT_RETAINED_TOPIC), context.outbound.charge());
     let (read_bytes, mut lost_end) = (if wanted.len() > 1 { READ_BYTES_MAX } else { 1 }, None);
     for (index, SavedDelivery { position, qos, retain, subscription_ids, follows, fingerprint }) in wanted {
@@ -156,7 +170,17 @@ pub async fn load(
         if lost_end != Some(position.partition)
             && chunk.as_ref().is_none_or(|it| it.partition != position.partition || it.next <= position.offset)
         {
-            chunk = fanout.cache.read(context, position, read_bytes).await?;
+            let read = || fanout.cache.read(context, position, read_bytes);
+            chunk = match or(async { Some(read().await) }, until_leader_is_missed(context)).await {
+                Some(read) => read?,
+                // Waiting for that leader in a turn would hold up the subscribers of other partitions.
+                None => {
+                    drop(turn);
+                    log::offsets_at(context, vec![position.partition], OffsetSpec::LogStart).await?;
+                    turn = within(OPERATION_TIMEOUT, take_turn()).await?;
+                    read().await?
+                }
+            };
             lost_end = chunk.is_none().then_some(position.partition);
         }
         let found = chunk.as_ref().and_then(|chunk| {

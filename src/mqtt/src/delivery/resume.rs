@@ -130,11 +130,8 @@ impl Subscriber {
             }
         }
         let is_deleted = |id: &TopicIdPartition| context.node.with_image(|it| it.topic_by_id(&id.topic_id).is_none());
-        for topic_id in BTreeSet::from_iter(cursors.extract_if(.., |id, _| is_deleted(id)).map(|(id, _)| id.topic_id)) {
-            if has_queue {
-                tracing::warn!(%topic_id, "an MQTT session has resumed after its Kafka topic was deleted; what it had not read is lost");
-            }
-        }
+        let deleted = BTreeSet::from_iter(cursors.extract_if(.., |id, _| is_deleted(id)).map(|(id, _)| id.topic_id));
+        deleted.into_iter().filter(|_| has_queue).for_each(log::warn_of_deleted_topic);
         cursors.into_iter().for_each(|(id, next)| wait(id, next, Cause::Unfollowed));
         self.watch_paused();
         catch_up::start(self);

@@ -8,7 +8,7 @@ use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, within};
 use crate::stats::DropReason;
 use corelog_base::local::{Event, Lock, Sender, oneshot};
 use corelog_base::services::{Failure, ServiceKind};
-use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
+use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use corelog_cluster::peer::leader::{FetchOptions, Fetched, Leader, fetch_request};
 use corelog_metadata::TopicImage;
 use corelog_protocol::Str;
@@ -170,6 +170,8 @@ impl Feed {
             let leaderless = by_leader.remove(&BrokerId::NONE);
             self.update_health(&mut failure, leaderless.map(|_| ErrorCode::LeaderNotAvailable));
             let exists = |id: &TopicIdPartition| image.as_ref().is_some_and(|image| image.id == id.topic_id);
+            let deleted = self.positions.borrow().keys().find(|id| !exists(id)).map(|id| id.topic_id);
+            deleted.filter(|_| self.start == Start::End).into_iter().for_each(warn_of_deleted_topic);
             self.positions.borrow_mut().retain(|id, _| exists(id));
             self.epochs.borrow_mut().retain(|id, _| exists(id));
             let follow = |(broker, led)| runtime::spawn(self.clone().follow(broker, led, sink.clone()));
@@ -313,4 +315,9 @@ impl Feed {
         // Dropping a sender wakes its task.
         self.waiting.borrow_mut().retain(|waiter| !is_over(waiter));
     }
+}
+
+/// Nobody can count those messages any more.
+pub fn warn_of_deleted_topic(topic_id: Uuid) {
+    tracing::warn!(%topic_id, "a Kafka topic was deleted; what MQTT subscribers had not read of it is lost");
 }

@@ -15,7 +15,7 @@ mod writer;
 
 pub use cache::Cache;
 pub use chunk::{Chunk, RECORDS_AT_ONCE};
-pub use feed::{Feed, FeedState, Sink, Start};
+pub use feed::{Feed, FeedState, Sink, Start, warn_of_deleted_topic};
 pub use producer::{NewRecord, Producer, Register};
 pub use queue::{AppendError, Receipt};
 pub use ranges::Ranges;

@@ -14,12 +14,16 @@ use crate::log::{
 use crate::message::{Message, Publisher};
 use crate::retained::{Retained, charge_of};
 use crate::stats::DropReason;
+use crate::topics::TopicIndex;
 use corelog_base::topic::MQTT_RETAINED_TOPIC;
 use corelog_base::{Offset, ProducerId, TopicIdPartition};
 use corelog_record::schema_id::SchemaId;
 use corelog_record::{BatchBuilder, BatchView};
 use corelog_ring::clock;
+use corelog_security::Principal;
+use corelog_security::acl::{Authorizer, Operation, ResourceType};
 use corelog_server::local::ValidationError;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -120,12 +124,27 @@ impl Publishing {
         partition.is_some_and(|it| is_leaderless(&self.context, &it))
     }
 
+    /// A stored will outlasts its connection, and does not have the client's address.
+    fn may_publish_will(&self, publisher: Publisher<'_>, route: TopicIndex) -> bool {
+        let Some(config) = &self.context.node.shared().config.authorizer else { return true };
+        let principal = &publisher.user.map_or_else(Principal::anonymous, |_| Principal::user(publisher.user_name()));
+        let (host, topic) = (SocketAddr::from(([0, 0, 0, 0], 0)).into(), self.context.shared.routing.name(route));
+        self.context.node.with_image(|image| {
+            let authorizer = Authorizer { config, acls: image.acls(), principal, host };
+            authorizer.may_allow_from_any_host(Operation::Write, ResourceType::Topic, topic)
+        })
+    }
+
     /// All steps for a will. It is not retained if there is no room, and dropped if its topic refuses it.
     pub async fn publish_will(&self, will: &Publish, author: Author<'_>) -> Result<(), Unavailable> {
         let Some(route) = self.context.shared.routing.route(&will.topic) else {
             self.context.count_dropped(DropReason::PublishRefused, 1);
             return Ok(());
         };
+        if !self.may_publish_will(author.0, route) {
+            self.context.count_dropped(DropReason::PublishDenied, 1);
+            return Ok(());
+        }
         let message = &Message { needs_checksum: true, ..Message::new(will.clone(), route, || clock::now().wall) };
         let partition = self.topics.create_partition_of(message).await?;
         let mut copies = Vec::new();

@@ -202,7 +202,8 @@ async fn perform(sessions: Rc<Sessions>, key: Key, entry: Entry, job: Job) -> Re
     if !is_due() {
         return Ok(());
     }
-    write(&sessions, &key, entry.holder, unless_expired(value).filter(|_| job == Job::Advance)).await
+    let value = if job == Job::Advance { unless_expired(&sessions, value) } else { None };
+    write(&sessions, &key, entry.holder, value).await
 }
 
 /// `None` if the job is obsolete, because its entry has changed or its client has come back.
@@ -231,7 +232,7 @@ async fn publish_will(
         sessions.publish_will(key, id, &value.content).await?;
         value.content.will = None;
         if sessions.table.borrow().entry(key, holder).is_some() {
-            write(sessions, key, holder, unless_expired(value)).await?;
+            write(sessions, key, holder, unless_expired(sessions, value)).await?;
         }
     }
     sessions.read_back(sessions.write(key, sessions.holder(id), None)).await
@@ -250,6 +251,10 @@ async fn write(sessions: &Sessions, key: &Key, holder: Holder, mut value: Option
     Ok(())
 }
 
-fn unless_expired(value: Value) -> Option<Value> {
-    (value.after(value.content.expiry_seconds) > clock::now().wall).then_some(value)
+fn unless_expired(sessions: &Sessions, value: Value) -> Option<Value> {
+    if value.after(value.content.expiry_seconds) > clock::now().wall {
+        return Some(value);
+    }
+    sessions.count_lost_jobs(&value.content);
+    None
 }

@@ -1,9 +1,10 @@
 //! What shared subscriptions ask about their members and slices. A stalled broker counts as dead here.
 
-use super::record::{Holder, Key, Phase};
+use super::record::{Content, Holder, Key, Phase};
 use super::table::Entry;
 use super::{Assignment, Sessions, Share, State};
-use crate::codec::Reader;
+use crate::codec::{Qos, Reader};
+use crate::stats::DropReason;
 use corelog_base::BrokerId;
 
 impl Sessions {
@@ -63,6 +64,16 @@ impl Sessions {
         let table = self.table.borrow();
         let entry = table.settled(key).ok().flatten();
         entry.and_then(|it| Assignment::read_all(&mut Reader(&it.value.content.state)).ok()).unwrap_or_default()
+    }
+
+    /// For a session that ends. No other member gets the QoS 2 messages that it has in flight.
+    pub(super) fn count_lost_jobs(&self, content: &Content) {
+        if !content.groups.is_empty()
+            && let Ok(state) = State::decode(&content.state)
+        {
+            let lost = state.outbound.iter().filter(|(_, it)| it.as_ref().is_some_and(|it| it.qos == Qos::ExactlyOnce));
+            self.context.count_dropped(DropReason::SessionEnded, lost.count() as u64);
+        }
     }
 
     fn is_serving(&self, entry: &Entry) -> bool {

@@ -27,7 +27,6 @@ pub use record::{Content, Holder, Key, SLICES, Will};
 pub use replay::Update;
 pub use state::{Assignment, Intent, SavedDelivery, SavedSubscription, Share, State};
 
-use crate::access::may_publish_will;
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off, poll_until, within};
 use crate::log::{AppendError, Feed, NewRecord, Position, Receipt, Revocation, Sink, Start, state_partition};
 use crate::publishing::Publishing;
@@ -277,6 +276,9 @@ impl Sessions {
                 false => self.publish_will(key, id, &value.content).await?,
             }
         }
+        if is_over {
+            self.count_lost_jobs(&value.content);
+        }
         Ok(State::decode(&value.content.state).ok().filter(|_| !is_over))
     }
 
@@ -390,11 +392,6 @@ impl Sessions {
 
     async fn publish_will(&self, key: &Key, id: u64, content: &Content) -> Result<(), Unavailable> {
         let Some((will, publisher)) = content.will.as_ref().zip(key.publisher()) else { return Ok(()) };
-        let user = publisher.user.map(|_| publisher.user_name());
-        if !may_publish_will(&self.context, user, &will.message.topic) {
-            self.context.count_dropped(DropReason::PublishDenied, 1);
-            return Ok(());
-        }
         let writer = self.active.borrow().get(&id).ok_or(Unavailable)?.revocation.writer();
         tracing::debug!(?key, holder = ?self.holder(id), "publishing a will");
         Box::pin(self.publishing.publish_will(&will.message, (publisher, &writer))).await

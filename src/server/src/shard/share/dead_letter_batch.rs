@@ -53,10 +53,11 @@ impl DeadLetterBatch {
             ];
             let bare = RECORD_OVERHEAD + headers.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>();
             let mut copy = copies.remove(&offset).unwrap_or_default();
-            // The value goes first: a compacted topic refuses a letter without a key.
-            for part in [1, 0] {
-                if HEADER_LEN + bare + size(&copy) > self.bytes_max {
-                    copy[part] = None;
+            // A compacted topic refuses a letter without a key, and takes one without a value for a tombstone.
+            if HEADER_LEN + bare + size(&copy) > self.bytes_max {
+                copy = [copy[0].take(), Some(Vec::new())];
+                if copy[0].is_none() || HEADER_LEN + bare + size(&copy) > self.bytes_max {
+                    copy = KeyAndValue::default();
                 }
             }
             let is_full = batch.size() + bare + size(&copy) > self.bytes_max || batch.count() >= self.count_max;
