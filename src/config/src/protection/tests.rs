@@ -79,7 +79,7 @@ fn a_key_that_takes_no_protection_away_is_accepted() {
 
 #[test]
 fn a_key_store_that_only_a_service_uses_is_no_warning() {
-    for service in ["corelog.mqtt.listeners=mqtts://a:2", "corelog.admin.ssl.enable=true"] {
+    for service in ["corelog.mqtt.listener=mqtts://a:2", "corelog.admin.ssl.enable=true"] {
         let warnings = config(&format!("{OPEN} ssl.keystore.location=/a {service}")).unwrap().warnings;
         assert!(warnings.is_empty(), "{service}: {warnings:?}");
     }

@@ -360,7 +360,8 @@ fn a_stray_log_loses_only_whole_segments_that_the_log_has_durably() {
 fn a_segment_with_more_offsets_than_an_index_can_name_is_split() {
     let far = 1 << 32;
     assert_eq!(recovered(&[(0, 0), (far, 0), (far + 1, 0)], true), [0, far, far + 1]);
-    assert_eq!(recovered(&[(0, 0), (far + 1, 0), (2, 0)], true), [0], "a wrong bit");
+    assert_eq!(recovered(&[(0, 0), (far + 1, 0), (2, 0)], true), [0, 1, 2], "a wrong bit");
+    assert_eq!(recovered(&[(0, 0), (far + 5, 0), (2, 0)], true), [0], "two wrong bits");
 }
 
 #[test]

@@ -141,7 +141,8 @@ fn every_flipped_byte_in_the_tail_is_cut_off_or_corrected_also_outside_the_check
         let end = Offset(((before + at / size) * 3) as i64);
         // A raised epoch in the last batch may be a new leader's: nothing determines it.
         let undetermined = (12..16).contains(&field) && at / size == batches - 1;
-        if (12..16).contains(&field) && (1..batches - 1).contains(&(at / size)) {
+        let is_determined_offset = field < 8 && at / size < batches - 1;
+        if is_determined_offset || (12..16).contains(&field) && (1..batches - 1).contains(&(at / size)) {
             assert!(fs::read(&path).unwrap() == whole, "the neighbours determine byte {at}");
             assert_eq!(log.written_offset(), Offset(((before + batches) * 3) as i64));
         } else if !undetermined {

@@ -59,6 +59,8 @@ pub struct Replica {
     pub is_intact: bool,
     /// Its log is from before a recovery, whose metadata may be older than the logs. Its standing then proves nothing.
     pub is_inherited: bool,
+    /// Its log ends in an epoch in which the partition has had no leader.
+    pub has_unknown_epoch: bool,
     pub can_lead: bool,
     /// Its broker failed together with the partition's last one. It may then be complete although it left the ISR
     /// first. `None` where this controller did not see the failure.
@@ -79,12 +81,13 @@ impl Replica {
 
     /// Whether `other` has all committed records that this replica has, whatever their ends seem to say. No checksum covers an epoch.
     ///
-    /// A complete replica truncates before it follows a later epoch. So if it is longer in an earlier one, nothing was committed
-    /// in the later one. Kafka's choice keeps its claim, for its `acks=1` records.
+    /// A shorter log in a later epoch is normally right: the others may have lost their truncation in a power cut. That is not
+    /// believed of an epoch that never existed, nor of a replica that failed while the others went on.
     fn yields_to(&self, other: &Self) -> bool {
         let (Log::Reported(own), Log::Reported(end)) = (self.log, other.log) else { return false };
         let is_proof = other.was_complete() && !other.is_inherited && end.epoch.0 >= 0;
-        let is_shorter = own.epoch > end.epoch && own.offset < end.offset && self.standing != Standing::Eligible;
+        let is_doubtful = self.has_unknown_epoch || (!self.was_complete() && self.failed_in_outage == Some(false));
+        let is_shorter = own.epoch > end.epoch && own.offset < end.offset && is_doubtful;
         is_proof && (is_shorter || own.epoch.0 < 0 && !self.was_complete())
     }
 
@@ -210,15 +213,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neither_a_later_epoch_nor_an_empty_log_beats_a_complete_replica_that_has_more() {
+    fn neither_a_doubtful_epoch_nor_an_empty_log_beats_a_complete_replica_that_has_more() {
         let replica = |id, (epoch, offset), standing| Replica {
             id: BrokerId(id),
             log: Log::Reported(LogEnd { epoch: LeaderEpoch(epoch), offset: Offset(offset) }),
             standing,
             is_intact: false,
             is_inherited: false,
+            has_unknown_epoch: epoch > 5,
             can_lead: true,
-            failed_in_outage: Some(true),
+            failed_in_outage: Some(standing != Standing::Other),
         };
         let complete = replica(1, (2, 30), Standing::LastKnown);
         for (end, standing, winner) in [
@@ -226,7 +230,7 @@ mod tests {
             ((4, 1), Standing::Other, 1),
             ((-1, 100), Standing::Other, 1),
             ((0, 100), Standing::Other, 1),
-            ((3, 20), Standing::Eligible, 2),
+            ((3, 20), Standing::LastKnown, 2),
             ((3, 31), Standing::Other, 2),
             ((-1, 100), Standing::LastKnown, 2),
         ] {
@@ -245,6 +249,7 @@ mod tests {
             standing: Standing::Eligible,
             is_intact: false,
             is_inherited: false,
+            has_unknown_epoch: false,
             can_lead: true,
             failed_in_outage: Some(true),
         };

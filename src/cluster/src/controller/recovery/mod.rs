@@ -65,6 +65,7 @@ impl Leaderless {
                 standing: standing(&self.state, id),
                 is_intact: self.state.isr.contains(&id) || self.state.elr.contains(&id),
                 is_inherited: matches!(log, Log::Reported(end) if is_inherited(end.epoch, self.state.leader_epoch)),
+                has_unknown_epoch: matches!(log, Log::Reported(end) if end.epoch >= self.state.leader_epoch),
                 can_lead: broker.is_some_and(|it| it.is_active() && it.is_online(self.state.directory_of(id))),
                 failed_in_outage: sessions.expired_or_shut_down_with_last_of(id, &self.state.replicas),
             }
