@@ -130,7 +130,8 @@ impl Subscriber {
             }
         }
         let is_deleted = |id: &TopicIdPartition| context.node.with_image(|it| it.topic_by_id(&id.topic_id).is_none());
-        let deleted = BTreeSet::from_iter(cursors.extract_if(.., |id, _| is_deleted(id)).map(|(id, _)| id.topic_id));
+        let deleted = BTreeSet::from_iter(cursors.keys().filter(|id| is_deleted(id)).map(|id| id.topic_id));
+        cursors.retain(|id, _| !deleted.contains(&id.topic_id));
         deleted.into_iter().filter(|_| has_queue).for_each(log::warn_of_deleted_topic);
         cursors.into_iter().for_each(|(id, next)| wait(id, next, Cause::Unfollowed));
         self.watch_paused();
