@@ -151,10 +151,6 @@ impl Cluster {
 
     /// `broker` has acknowledged `batch` with acks=all.
     pub fn acknowledged(&self, partition: usize, batch: Batch, broker: BrokerId) {
-        // A former leader cannot tell that its batch before the log start offset has diverged, and takes a retry for a duplicate.
-        if batch.end_offset <= self.history.borrow().partitions[partition].deleted_before {
-            return;
-        }
         // The response has no leader epoch, which matters only after an excused loss.
         let log = (!self.is_durable(TOPIC, partition))
             .then(|| replica_log::read(self.node(broker).machine, &partition_name(partition)));

@@ -110,6 +110,14 @@ impl Partition {
             // Without an epoch the leader cannot have checked for divergence.
             return Err(FollowerError::Truncate(Truncation::To(state.high_watermark)));
         }
+        if is_first
+            && state.high_watermark < end
+            && end == leader.log_start
+            && state.log.epoch_at(end.plus(-1)) != Some(state.leader_epoch())
+        {
+            // Nor can it check before its log start offset, and diverged batches would live on in the producer state.
+            return Err(FollowerError::Truncate(Truncation::StartAt(end)));
+        }
         let mut batches = FetchedBatches::scan(records, end, state.leader_epoch());
         if batches.len > 0 {
             let has_gap = batches.has_gaps || batches.lacks_records;

@@ -238,6 +238,22 @@ fn a_log_that_diverges_below_the_leaders_start_offset_starts_again() {
 }
 
 #[test]
+fn uncommitted_records_that_a_new_leader_has_deleted_are_not_taken_as_matching() {
+    for (high_watermark, log_start, expected) in [(1, 2, Some(Offset(2))), (2, 2, None), (1, 1, None)] {
+        with_follower(i64::MAX, async |follower| {
+            replicate(&follower, batches(&[(0, 5), (1, 5)]), high_watermark).await.unwrap();
+            elect(&follower, 2, 6);
+            let leader = LeaderOffsets { high_watermark: Offset(2), log_start: Offset(log_start), compaction: None };
+            let restart = match follower.append_fetched(&Bytes::new(), leader, now()) {
+                Err(FollowerError::Truncate(Truncation::StartAt(offset))) => Some(offset),
+                other => other.map(|_| None).unwrap(),
+            };
+            assert_eq!(restart, expected);
+        });
+    }
+}
+
+#[test]
 fn a_follower_that_stays_behind_is_removed_although_the_partition_no_longer_changes() {
     with_follower(i64::MAX, async |partition| {
         elect(&partition, 1, 6);
