@@ -5,6 +5,7 @@
 //! - A log gets a gap that may have held a tombstone or marker for one of its records only after `may_differ` is set.
 
 use crate::core::Log;
+use crate::segment::Segment;
 use corelog_base::Offset;
 use corelog_ring::fs;
 use std::io;
@@ -357,7 +358,9 @@ impl Log {
             (gaps.segments.last().map(|(base, _)| *base), gaps.copied_before.min(gaps.compacted_before));
         let first = self.segments.partition_point(|it| Some(it.base) <= listed);
         let closed = self.segments.iter().take(self.segments.len() - 1).skip(first);
-        closed.take_while(|it| it.base < end && it.synced).map(|it| (it.base, Some(it.written.size.into()))).collect()
+        // A copy is never empty. Listed with its size, the placeholder of a hole would pass for the cleaner's work.
+        let size = |segment: &Segment| Some(u64::from(segment.written.size)).filter(|size| *size > 0);
+        closed.take_while(|it| it.base < end && it.synced).map(|it| (it.base, size(it))).collect()
     }
 
     /// `None` while another job changes the log's files. Otherwise the log stays in place until [`Self::end_gaps_update`].

@@ -449,6 +449,19 @@ fn a_compacted_segment_that_is_emptied_with_its_indexes_is_damage() {
 }
 
 #[test]
+fn the_placeholder_of_a_hole_is_not_listed_as_an_empty_copy() {
+    let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { compact: true, ..LogConfig::default() });
+    let (log, _) = restarted(dir.path(), &Wanted { config: config.into(), ..wanted(0) }, true, || {
+        let (path, mut gaps) = (dir.path().join("t-0"), GapHistory::default());
+        (gaps.compacted_before, gaps.copied_before) = (Offset(10), Offset(10));
+        gaps.segments = vec![(Offset::ZERO, None)];
+        gaps.write(&path).unwrap();
+        SEGMENT_FILES.iter().for_each(|kind| fs::write(kind.path(&path, Offset(5)), "").unwrap());
+    });
+    assert_eq!(log.unlisted_copied_segments(), [(Offset(5), None)]);
+}
+
+#[test]
 fn a_repair_takes_an_empty_segment_for_a_missing_one_unless_compaction_emptied_it() {
     for (listed_size, is_missing) in [(Some(500), true), (None, true), (Some(0), false)] {
         let (dir, config) = (tempfile::tempdir().unwrap(), LogConfig { compact: true, ..LogConfig::default() });
