@@ -411,6 +411,17 @@ def test_a_topic_with_too_many_levels_does_not_close_a_bridge(node):
     assert dropped(node, "publish_refused") == 1
 
 
+def test_a_message_whose_topic_cannot_be_created_fails_no_other(make_broker):
+    node = mqtt.listen(make_broker(corelog_mqtt_topic_rules="site/# -> site.a", **ADMIN)).start()
+    create_topics(node, "site_a")
+    with Client(node, version=4) as bridge, Client(node, "watcher") as watcher:
+        watcher.subscribe("later")
+        bridge.publish("site/1")
+        bridge.publish("later", b"arrived")
+        assert watcher.payloads(1) == [b"arrived"]
+    assert dropped(node, "publish_refused") == 1
+
+
 def test_a_key_closes_the_connection_of_a_refused_message(make_broker):
     node = mqtt.listen(make_broker(corelog_mqtt_v3_close_on_refusal="true")).start()
     with Client(node, version=4) as client, pytest.raises(mqtt.Closed):

@@ -185,7 +185,7 @@ impl Connection {
                 Ok(message) => {
                     let partition = publishing.topics.create_partition_of(&message).await?;
                     let is_taken = !message.retain || publishing.may_retain(&message, self.publisher()).await?;
-                    if is_taken { Ok((message, partition)) } else { Err(Reason::QuotaExceeded) }
+                    partition.filter(|_| is_taken).map(|partition| (message, partition)).ok_or(Reason::QuotaExceeded)
                 }
                 Err(reason) => Err(reason),
             };

@@ -66,10 +66,18 @@ impl Topics {
         })
     }
 
-    /// The same after creating the topic if necessary.
-    pub async fn create_partition_of(&self, message: &Message) -> Result<TopicIdPartition, Unavailable> {
-        self.create(self.context.shared.routing.name(message.route)).await?;
-        self.partition_of(message).ok_or(Unavailable)
+    /// The same after creating the topic if necessary. `None` if no wait would allow that.
+    pub async fn create_partition_of(&self, message: &Message) -> Result<Option<TopicIdPartition>, Unavailable> {
+        if let Some(partition) = self.partition_of(message) {
+            return Ok(Some(partition));
+        }
+        let topic = self.context.shared.routing.name(message.route);
+        if let Some(other) = self.context.node.with_image(|image| Some(image.colliding_topic(topic)?.name.clone())) {
+            tracing::warn!(topic, "MQTT cannot create its topic, because the name collides with the topic {other}");
+            return Ok(None);
+        }
+        self.create(topic).await?;
+        self.partition_of(message).map(Some).ok_or(Unavailable)
     }
 
     pub fn limits(&self, topic: TopicIndex) -> Limits {

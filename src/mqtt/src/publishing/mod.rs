@@ -146,7 +146,10 @@ impl Publishing {
             return Ok(());
         }
         let message = &Message { needs_checksum: true, ..Message::new(will.clone(), route, || clock::now().wall) };
-        let partition = self.topics.create_partition_of(message).await?;
+        let Some(partition) = self.topics.create_partition_of(message).await? else {
+            self.context.count_dropped(DropReason::PublishRefused, 1);
+            return Ok(());
+        };
         let mut copies = Vec::new();
         if message.retain && self.may_retain(message, author.0).await? {
             self.topics.create(MQTT_RETAINED_TOPIC).await?;
