@@ -5,14 +5,14 @@
 
 use crate::Log;
 use crate::format::files::FileKind;
+use crate::format::index::{Entry, OffsetEntry, last_entry};
 use crate::format::scan::Scanner;
 use corelog_base::Offset;
 use corelog_ring::file::{File, OpenMode};
+use corelog_ring::fs;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-
-const INDEX_ENTRY_BYTES: u64 = 8;
 
 /// A look at the last batches of the active segment. Borrows nothing of the log.
 pub struct EndCheck {
@@ -48,10 +48,8 @@ impl EndCheck {
 
     /// That of the offset index's last entry but one.
     fn position_before_last_batch(&self) -> io::Result<u64> {
-        let index = File::open(&FileKind::OffsetIndex.path(&self.dir, self.base), OpenMode::Read)?;
-        let Some(entry) = (index.len()? / INDEX_ENTRY_BYTES).checked_sub(2) else { return Ok(0) };
-        let mut position = [0; 4];
-        index.read_at(&mut position, entry * INDEX_ENTRY_BYTES + 4)?;
-        Ok(u32::from_be_bytes(position).into())
+        let path = FileKind::OffsetIndex.path(&self.dir, self.base);
+        let entries = (fs::len(&path)? / OffsetEntry::SIZE as u64) as u32;
+        Ok(last_entry::<OffsetEntry>(&path, entries.saturating_sub(1), self.base)?.map_or(0, |it| it.position.into()))
     }
 }

@@ -3,6 +3,7 @@
 use crate::backup::unshare;
 use crate::format::scan::{Scanned, Scanner};
 use corelog_base::{LeaderEpoch, Offset};
+use corelog_record::BatchHeader;
 use corelog_record::header::LOG_OVERHEAD;
 use corelog_ring::file::{File, OpenMode};
 use std::io;
@@ -11,9 +12,8 @@ use std::path::Path;
 /// `previous` is the epoch of the batch before `batch`, in the segment at `path` with `size` bytes.
 pub(super) fn correct_epoch(batch: &mut Scanned<'_>, previous: LeaderEpoch, path: &Path, size: u64) -> io::Result<()> {
     let Some(header) = batch.header.as_mut().filter(|it| it.leader_epoch() != previous) else { return Ok(()) };
-    let mut rest = Scanner::new(File::open(path, OpenMode::Read)?, batch.position + u64::from(batch.size), size, true);
-    let next = rest.next()?.and_then(Result::ok).filter(|next| next.meta.base > batch.meta.last);
-    if next.and_then(|next| next.header).is_none_or(|next| next.leader_epoch() != previous) {
+    let next = header_at(path, batch.position + u64::from(batch.size), size)?;
+    if next.is_none_or(|next| next.base_offset() <= batch.meta.last || next.leader_epoch() != previous) {
         return Ok(());
     }
     tracing::warn!(
@@ -31,14 +31,20 @@ pub(super) fn correct_offset(batch: &mut Scanned<'_>, expected: Offset, path: &P
         return Ok(());
     };
     let last = expected.plus(header.last_offset_delta().into());
-    let mut rest = Scanner::new(File::open(path, OpenMode::Read)?, batch.position + u64::from(batch.size), size, true);
-    if rest.next()?.and_then(Result::ok).is_none_or(|next| next.header.is_none() || next.meta.base != last.plus(1)) {
+    let next = header_at(path, batch.position + u64::from(batch.size), size)?;
+    if next.is_none_or(|next| next.base_offset() != last.plus(1)) {
         return Ok(());
     }
     tracing::warn!(file = %path.display(), "the batch at offset {expected} has the base offset {}; correcting it", batch.meta.base);
     header.assign(expected, header.leader_epoch());
     (batch.meta.base, batch.meta.last) = (expected, last);
     overwrite(path, &expected.0.to_be_bytes(), batch.position)
+}
+
+/// That of an intact batch.
+fn header_at(path: &Path, position: u64, size: u64) -> io::Result<Option<BatchHeader>> {
+    let mut rest = Scanner::new(File::open(path, OpenMode::Read)?, position, size, true);
+    Ok(rest.next()?.and_then(Result::ok).and_then(|next| next.header))
 }
 
 fn overwrite(path: &Path, bytes: &[u8], position: u64) -> io::Result<()> {

@@ -124,8 +124,8 @@ impl Delivery {
     }
 }
 
-/// Returns `None` once a read has taken a while, and this broker misses a leader.
-async fn until_leader_is_missed<T>(context: &Context) -> Option<T> {
+/// Returns `None` once a read has taken a while, and this broker cannot reach one of its leaders.
+async fn until_leader_is_unreachable<T>(context: &Context) -> Option<T> {
     const PATIENCE: Duration = Duration::from_millis(200);
     loop {
         runtime::sleep(PATIENCE).await;
@@ -171,7 +171,7 @@ pub async fn load(
             && chunk.as_ref().is_none_or(|it| it.partition != position.partition || it.next <= position.offset)
         {
             let read = || fanout.cache.read(context, position, read_bytes);
-            chunk = match or(async { Some(read().await) }, until_leader_is_missed(context)).await {
+            chunk = match or(async { Some(read().await) }, until_leader_is_unreachable(context)).await {
                 Some(read) => read?,
                 // Waiting for that leader in a turn would hold up the subscribers of other partitions.
                 None => {

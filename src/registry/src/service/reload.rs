@@ -81,7 +81,7 @@ impl Registry {
         }
         let append = FencedAppend { id: partition.id, epoch: partition.epoch, end, batches, deadline };
         self.node.append_fenced(append).await.map_err(failed)?;
-        tracing::warn!("{TOPIC} was empty or restored; added what it lacked of its copy in the object store");
+        tracing::warn!("{TOPIC} was empty or restored; added the missing records from its copy in the object store");
         Ok(true)
     }
 }

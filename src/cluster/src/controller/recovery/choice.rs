@@ -83,7 +83,7 @@ impl Replica {
     ///
     /// A shorter log in a later epoch is normally right: the others may have lost their truncation in a power cut. That is not
     /// believed of an epoch that never existed, nor of a replica that failed while the others went on.
-    fn yields_to(&self, other: &Self) -> bool {
+    fn is_covered_by(&self, other: &Self) -> bool {
         let (Log::Reported(own), Log::Reported(end)) = (self.log, other.log) else { return false };
         let is_proof = other.was_complete() && !other.is_inherited && end.epoch.0 >= 0;
         let is_doubtful = self.has_unknown_epoch || (!self.was_complete() && self.failed_in_outage == Some(false));
@@ -118,7 +118,7 @@ pub enum Verdict {
 fn longest<'a>(replicas: impl Iterator<Item = &'a Replica> + Clone) -> Option<(&'a Replica, LogEnd)> {
     let all = replicas.clone();
     let reported = replicas.filter_map(move |replica| match replica.log {
-        Log::Reported(end) if !all.clone().any(|other| replica.yields_to(other)) => Some((replica, end)),
+        Log::Reported(end) if !all.clone().any(|other| replica.is_covered_by(other)) => Some((replica, end)),
         _ => None,
     });
     let better =
@@ -170,7 +170,7 @@ fn safe_patience(replica: &Replica, all: &[Replica], best: Option<&Replica>, tim
         Log::Reported(_) | Log::NeverReported if replica.can_lead => Duration::ZERO,
         Log::Reported(end) => {
             let is_better = |(best, best_end): (&Replica, LogEnd)| {
-                best.yields_to(replica) || end.is_ahead_of(best_end) && !replica.yields_to(best)
+                best.is_covered_by(replica) || end.is_ahead_of(best_end) && !replica.is_covered_by(best)
             };
             if longest(all.iter().filter(|other| other.can_lead)).is_none_or(is_better) {
                 FOREVER

@@ -46,7 +46,7 @@ impl DeletionOrders {
 
     /// To be called before the cores take `image`.
     pub async fn record(&self, shard: &Shard, image: &MetadataImage, delta: &MetadataDelta) {
-        let Some(logs) = shard.shared.remote_logs.get().filter(|it| !it.ownership.is_foreign_store()) else { return };
+        let Some(logs) = shard.shared.remote_logs.get().filter(|it| !it.ownership.is_owned_elsewhere()) else { return };
         let before = shard.image();
         let has_segments = |id: Uuid| logs.index().partitions_of(id).next().is_some();
         let deleted = delta.deleted.iter().filter(|topic| is_tiered(&before, &topic.name) || has_segments(topic.id));

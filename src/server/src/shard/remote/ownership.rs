@@ -89,7 +89,7 @@ impl Ownership {
     }
 
     /// Whether deletions in this cluster are no orders for the store. They would take effect if it became the owner.
-    pub(super) fn is_foreign_store(&self) -> bool {
+    pub(super) fn is_owned_elsewhere(&self) -> bool {
         self.generation() == Some(READ_ONLY) || self.is_read_only()
     }
 

@@ -158,16 +158,16 @@ impl Metadata {
             let listed = self.rebuild(id, &request.topic, log_start, stored).await?;
             if request.is_restored || request.is_only_replica || request.end.offset == log_start {
                 let first = self.first_stored(id, log_start, listed.start, &partial).await?;
-                let has_expired = request.retention.explains(log_start..first, self.logs.index().segments(id));
-                log_start = match first == log_start || has_expired {
+                if first > log_start && request.retention.explains(log_start..first, self.logs.index().segments(id)) {
+                    log_start = first;
+                }
+                if listed.start.is_none() && request.end.offset == Offset::ZERO {
                     // All uploaded records may have been deleted. Their offsets must not be used again.
-                    _ if listed.start.is_none() && request.end.offset == Offset::ZERO => {
-                        self.recorded_start(id).await?.max(if has_expired { first } else { log_start })
-                    }
-                    true => first,
+                    log_start = self.recorded_start(id).await?.max(log_start);
+                } else if first > log_start {
                     // Objects that nobody has deleted may still arrive.
-                    false => self.recorded_start(id).await?.clamp(log_start, first),
-                };
+                    log_start = self.recorded_start(id).await?.clamp(log_start, first);
+                }
             }
             if log_start > request.log_start {
                 tracing::warn!(

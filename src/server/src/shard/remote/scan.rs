@@ -205,7 +205,7 @@ fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &Part
         return;
     };
     let may_be_recovered = partition.is_uncompared() || super::snapshot_check::is_pending(shard);
-    let is_foreign = shard.shared.remote_logs.get().is_some_and(|logs| logs.ownership.is_foreign_store());
+    let is_foreign = shard.shared.remote_logs.get().is_some_and(|logs| logs.ownership.is_owned_elsewhere());
     let retained =
         if held_end(shard, partition).is_some() || may_be_recovered || is_foreign { existing } else { retained };
     if (existing > start && may_lack_records(shard, partition.id)) || !partition.raise_start_offset(retained) {
