@@ -411,6 +411,80 @@ def test_a_topic_with_too_many_levels_does_not_close_a_bridge(node):
     assert dropped(node, "publish_refused") == 1
 
 
+def test_another_message_under_an_unreleased_packet_id_is_no_duplicate(node):
+    with Client(node) as watcher:
+        watcher.subscribe("meter")
+        for payload in (b"first", b"first", b"second", b"second"):
+            with Client(node, "meter", expiry=600) as meter:
+                meter.send(meter.publish_packet("meter", payload, 2, packet_id=1))
+                meter.expect(PUBREC)
+                meter.disconnect()
+        watcher.publish("meter", b"end")
+        assert watcher.payloads(3) == [b"first", b"second", b"end"]
+
+
+def test_withheld_messages_keep_their_packet_ids_and_take_acknowledgements(make_broker):
+    node = make_broker(super_users="User:ANONYMOUS", corelog_mqtt_topic_rules="a -> other", **AUTHORIZER, **ADMIN)
+    add_listener(node, "CLIENTS", {"PLAIN": PLAIN_USERS})
+    mqtt.listen(node).start()
+    connect = lambda: Client(node, "device", expiry=600, user="alice")
+    grant = lambda topic: allow(node, "alice", READ, TOPIC, topic)
+    for topic in ("mqtt", "other"):
+        grant(topic), allow(node, "bob", WRITE, TOPIC, topic)
+    with Client(node, user="bob") as backend:
+        with connect() as device:
+            device.subscribe("a", "b", options=2)
+            ids = [backend.publish(topic, b"old", 2) or device.receive(ack=False).id for topic in "aba"]
+            device.disconnect()
+        revoke_read(node, "other")
+        with connect() as device:
+            assert device.receive(ack=False).id == ids[1]
+            device.ack(PUBREC, ids[0])
+            assert device.expect(mqtt.PUBREL) == ids[0].to_bytes(2, "big")
+            device.disconnect()
+        grant("other")
+        backend.publish("b", b"new", 2)
+        with connect() as device:
+            device.ack(mqtt.PUBCOMP, ids[0])
+            sent = []
+            while len(sent) < 3:
+                kind, message = device.read()
+                sent += [message.id] if kind == PUBLISH else []
+            assert sorted(sent[:2]) == ids[1:] and sent[2] not in ids[1:]
+
+
+def test_a_worker_that_returns_before_an_unclean_election_gets_no_new_job_twice(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], min_insync_replicas=1, corelog_mqtt_topic_rules="jobs/# -> jobs", **ADMIN)
+    for broker in cluster.brokers:
+        mqtt.listen(broker)
+    cluster.start()
+    for topic in ("__mqtt_sessions", "__mqtt_retained"):
+        cluster.create_topic(topic, [[1]], cleanup_policy="compact")
+    cluster.create_topic("mqtt", [[1]]), cluster.create_topic("jobs", [[2, 3]], unclean_leader_election_enable="true")
+    with Client(cluster[1], "worker", expiry=600, properties={mqtt.RECEIVE_MAXIMUM: 1}) as worker, Client(cluster[2]) as source:
+        worker.subscribe("$share/g/jobs/#", "busy", options=2)
+        source.publish("busy")
+        worker.receive(ack=False)
+        cluster[3].stop()
+        log = next(cluster[1].data.glob("__mqtt_sessions-0/*.log"))
+        mentions = log.read_bytes().count(b"worker")
+        source.publish("jobs/1", b"old", 2)
+        wait_for(lambda: log.read_bytes().count(b"worker") > mentions, "the job is assigned", 30)
+        cluster[1].kill()
+    cluster[1].start(), cluster[2].stop()
+    cluster.wait_for_state("jobs", lambda state: state.leader == -1, "no leader")
+    with Paho(cluster[1], "worker", "$share/g/jobs/#") as worker:
+        assert worker.payloads(1) == [b"x"]
+        cluster[3].start()
+        cluster.wait_for_state("jobs", lambda state: state.leader == 3, "the election")
+        with Client(cluster[3]) as source:
+            for payload in (b"new", b"end"):
+                source.publish("jobs/1", payload, 2)
+                assert worker.payloads(1) == [payload]
+        wait_for(lambda: dropped(cluster[1], "truncated") >= 1, "the old job is counted", 30)
+        assert worker.received.empty()
+
+
 def test_a_message_whose_topic_cannot_be_created_fails_no_other(make_broker):
     node = mqtt.listen(make_broker(corelog_mqtt_topic_rules="site/# -> site.a", **ADMIN)).start()
     create_topics(node, "site_a")

@@ -27,6 +27,8 @@ pub(super) struct Inbound {
     pub ready: Vec<u8>,
     /// The QoS 2 messages that the client has not released. One with an intent is not known to be in the log.
     pub received: BTreeMap<u16, Option<Intent>>,
+    /// Of a persistent session's `received` messages. A session that an older release stored has none.
+    pub fingerprints: BTreeMap<u16, u32>,
     /// A message has failed. No later one is taken or acknowledged, or it would overtake the retry of that one.
     pub failure: Option<End>,
     /// The producer's count of failures when the replies were last searched for one.
@@ -54,8 +56,17 @@ struct Reply {
 
 impl Inbound {
     pub fn new(budget: &Rc<Budget>) -> Self {
-        let (replies, ready, received, aliases) = Default::default();
-        Self { replies, pending: budget.charge(), ready, received, failure: None, known_failures: 0, aliases }
+        let (replies, ready, received, fingerprints, aliases) = Default::default();
+        Self {
+            replies,
+            pending: budget.charge(),
+            ready,
+            received,
+            fingerprints,
+            failure: None,
+            known_failures: 0,
+            aliases,
+        }
     }
 
     pub fn push(&mut self, gate: Gate, ack: Ack, message_bytes: usize) {
@@ -69,6 +80,13 @@ impl Inbound {
 
     pub fn has_room(&self) -> bool {
         self.pending.has_room(PENDING_BYTES_MAX) && self.ready.len() < READY_BYTES_MAX
+    }
+
+    /// Another message under an unreleased id is no duplicate: the session's last save, or the client's state, was lost.
+    pub fn forget_if_different(&mut self, packet_id: u16, fingerprint: u32) {
+        if self.fingerprints.insert(packet_id, fingerprint).is_some_and(|known| known != fingerprint) {
+            self.received.remove(&packet_id);
+        }
     }
 
     pub fn alias_bytes(&self) -> usize {
@@ -141,6 +159,7 @@ impl Connection {
             let is_refused = reason.is_some_and(|it| !matches!(it, Reason::Success | Reason::PacketIdentifierNotFound));
             if let Some((AckKind::PubRec, packet_id)) = ack.filter(|_| is_refused || reason.is_none()) {
                 inbound.received.remove(&packet_id);
+                inbound.fingerprints.remove(&packet_id);
             }
             match (reason, ack) {
                 (None, _) => self.fail(&mut inbound, Reason::ServerUnavailable),

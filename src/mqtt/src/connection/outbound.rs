@@ -1,6 +1,7 @@
 //! Messages for a client: their packet ids, flow control, and the steps of QoS 1 and 2.
 
 use super::socket::Output;
+use super::withheld::Withheld;
 use super::{Connection, End};
 use crate::buffers::Charge;
 use crate::codec::encode::{self, PublishHead};
@@ -12,7 +13,7 @@ use crate::shared::Groups;
 use crate::stats::DropReason;
 use corelog_base::TimestampMs;
 use corelog_ring::clock;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 /// Each message in flight is a part of every save of its session.
@@ -25,7 +26,7 @@ const EXPIRY_GRACE_MS: i64 = 1000;
 
 /// See the module.
 pub(super) struct Outbound {
-    /// In the order of their packet ids, which wrap around.
+    /// In the order of sending.
     in_flight: VecDeque<InFlight>,
     /// Of the messages that are not sent yet.
     charge: Charge,
@@ -36,6 +37,8 @@ pub(super) struct Outbound {
     /// How many of them have a packet to send.
     unsent: usize,
     last_id: u16,
+    /// So many packet ids after `last_id` are known to be unused.
+    free_ids: u16,
     /// Of shared subscriptions' messages that are finished.
     tickets: Vec<Ticket>,
 }
@@ -73,6 +76,7 @@ impl Outbound {
             bytes: 0,
             unsent: 0,
             last_id: 0,
+            free_ids: 0,
             tickets: Vec::new(),
         }
     }
@@ -109,24 +113,28 @@ impl Outbound {
         self.charge.add(delivery.as_deref().map_or(0, Delivery::bytes));
         self.entries.add(size_of::<InFlight>());
         self.unsent += usize::from(send_after.is_some());
-        self.last_id = packet_id;
         self.in_flight.reserve_exact(usize::from(self.in_flight.is_empty()));
         self.in_flight.push_back(InFlight { packet_id, awaited, delivery, send_after, is_duplicate });
     }
 
-    fn next_id(&mut self) -> u16 {
-        loop {
-            self.last_id = self.last_id.checked_add(1).unwrap_or(1);
-            if self.in_flight.front().is_none_or(|oldest| oldest.packet_id != self.last_id) {
-                return self.last_id;
-            }
-            self.in_flight.rotate_left(1);
+    fn next_id(&mut self, withheld: &[Withheld]) -> u16 {
+        if self.free_ids == 0 {
+            let used = self.in_flight.iter().map(|it| it.packet_id).chain(withheld.iter().map(|it| it.packet_id));
+            (self.last_id, self.free_ids) = next_free_ids(self.last_id, &used.collect());
         }
+        (self.last_id, self.free_ids) = (self.last_id + 1, self.free_ids - 1);
+        self.last_id
     }
 
     fn finish(&mut self, delivery: &Delivery) {
         self.tickets.extend(delivery.ticket());
     }
+}
+
+/// The next run of unused packet ids after `last`: the number before it, and its length.
+fn next_free_ids(last: u16, used: &BTreeSet<u16>) -> (u16, u16) {
+    let before = (last..u16::MAX).chain(0..last).find(|id| !used.contains(&(id + 1))).unwrap_or(0);
+    (before, used.range(before + 1..).next().map_or(u16::MAX, |id| id - 1).saturating_sub(before).max(1))
 }
 
 fn exactly_once_ticket(delivery: &Delivery) -> Option<Ticket> {
@@ -163,6 +171,7 @@ impl Connection {
                 listed.extend(delivery.map(Delivery::placed));
                 continue;
             }
+            self.outbound.borrow_mut().last_id = packet_id;
             match delivery.as_ref().and_then(|it| Some((self.obstacle(it)?, it))) {
                 Some((DropReason::ReadDenied, it)) => {
                     self.withhold(packet_id, it.saved(), Some(it.message.route));
@@ -187,7 +196,13 @@ impl Connection {
         let outbound = &mut *self.outbound.borrow_mut();
         let index = outbound.in_flight.iter().position(|it| it.packet_id == packet_id);
         let Some((index, entry)) = index.and_then(|index| Some((index, outbound.in_flight.get_mut(index)?))) else {
-            if kind == AckKind::PubRec && !is_failure {
+            let is_received = kind == AckKind::PubRec && !is_failure;
+            if self.take_withheld(kind, packet_id) {
+                let save = self.save_soon();
+                if is_received {
+                    outbound.push(packet_id, None, Some(save), false);
+                }
+            } else if is_received {
                 let ready = &mut self.inbound.borrow_mut().ready;
                 encode::ack(ready, self.version, AckKind::PubRel, packet_id, Reason::PacketIdentifierNotFound);
             }
@@ -286,10 +301,7 @@ impl Connection {
     }
 
     fn begin_delivery(self: &Rc<Self>, outbound: &mut Outbound, out: &mut Output, delivery: Delivery) {
-        let mut packet_id = outbound.next_id();
-        while self.withheld.borrow().iter().any(|it| it.packet_id == packet_id) {
-            packet_id = outbound.next_id();
-        }
+        let packet_id = outbound.next_id(&self.withheld.borrow());
         let save = if delivery.qos == Qos::ExactlyOnce { self.save_soon() } else { 0 };
         let send_after = (save > 0 || outbound.unsent > 0).then_some(save);
         if send_after.is_none() {
@@ -334,6 +346,24 @@ impl Connection {
         let (context, tickets) = (self.context(), std::mem::take(&mut self.outbound.borrow_mut().tickets));
         if !tickets.is_empty() {
             context.tell(context.shared.home_core, move |groups: Rc<Groups>| groups.acknowledge(&tickets));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_of_free_packet_ids_has_no_used_one_and_wraps_around() {
+        const MAX: u16 = u16::MAX;
+        for (last, used, expected) in [
+            (0, vec![], (0, MAX)),
+            (2, vec![0, 1, 2, 3, 6], (3, 2)),
+            (MAX - 1, vec![MAX, 1, 4], (1, 2)),
+            (MAX, vec![3], (0, 2)),
+        ] {
+            assert_eq!(next_free_ids(last, &BTreeSet::from_iter(used)), expected);
         }
     }
 }

@@ -131,6 +131,7 @@ impl Connection {
     /// PUBREL. The client may use the id again after PUBCOMP, so no stored session must have it by then.
     fn release_message(self: &Rc<Self>, packet_id: u16) {
         let mut inbound = self.inbound.borrow_mut();
+        inbound.fingerprints.remove(&packet_id);
         let gate = match inbound.received.remove(&packet_id) {
             Some(_) => Gate::Save(self.save_soon()),
             None => Gate::Open(Reason::PacketIdentifierNotFound),

@@ -3,6 +3,7 @@
 //! What exactly-once delivery depends on is saved before the client hears of it. The rest is saved a little later, so a
 //! broker's death repeats some QoS 1 messages.
 
+use super::inbound::Inbound;
 use super::{Connection, End, clients, publish};
 use crate::buffers::GUARANTEED_BYTES;
 use crate::codec::Reason;
@@ -115,6 +116,7 @@ impl Connection {
         let (unresolved, inbound): (Vec<_>, Vec<_>) =
             inbound.into_iter().partition(|(_, it)| it.is_some_and(|it| is_leaderless(it.from)));
         self.inbound.borrow_mut().received.extend(unresolved);
+        self.inbound.borrow_mut().fingerprints.extend(state.inbound_fingerprints.drain(..));
         let received = publish::resolve_intents(self.context(), inbound).await?;
         self.inbound.borrow_mut().received.extend(received.into_iter().map(|packet_id| (packet_id, None)));
 
@@ -235,7 +237,9 @@ impl Connection {
         let mut state =
             State { shares: self.shares.borrow().clone(), receive_maximum: self.receive_maximum, ..State::default() };
         if self.session.is_persistent() {
-            state.inbound.extend(self.inbound.borrow().received.iter().map(|(id, intent)| (*id, *intent)));
+            let Inbound { received, fingerprints, .. } = &*self.inbound.borrow();
+            state.inbound.extend(received.iter().map(|(id, intent)| (*id, *intent)));
+            state.inbound_fingerprints.extend(received.keys().filter_map(|id| Some((*id, *fingerprints.get(id)?))));
             state.outbound.extend(self.withheld.borrow().iter().map(|it| (it.packet_id, Some(it.saved.clone()))));
             state.outbound.extend(self.outbound.borrow().saved());
             self.subscriber.save(&mut state);

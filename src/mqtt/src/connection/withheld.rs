@@ -2,7 +2,7 @@
 //! leader. They stay in the session. Once one can be sent, the connection is closed, and the next one sends them first.
 
 use super::{Connection, End};
-use crate::codec::{Qos, Reason};
+use crate::codec::{AckKind, Qos, Reason};
 use crate::context::within;
 use crate::delivery::{Delivery, Origin, WATCH_INTERVAL};
 use crate::log;
@@ -48,6 +48,14 @@ impl Connection {
             }
         };
         runtime::spawn(watch).detach();
+    }
+
+    /// The client may have got the message on an earlier connection. False if the acknowledgement fits no withheld one.
+    pub(super) fn take_withheld(&self, kind: AckKind, packet_id: u16) -> bool {
+        let expected = |it: &Withheld| if it.saved.qos == Qos::ExactlyOnce { AckKind::PubRec } else { AckKind::PubAck };
+        let mut withheld = self.withheld.borrow_mut();
+        let index = withheld.iter().position(|it| packet_id != 0 && it.packet_id == packet_id && expected(it) == kind);
+        index.map(|index| withheld.remove(index)).is_some()
     }
 
     fn close_if_sendable(&self) -> bool {

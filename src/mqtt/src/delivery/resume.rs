@@ -124,7 +124,8 @@ impl Subscriber {
                 let next = cursors.remove(id).unwrap_or_else(|| Cursor::at(firsts.min().unwrap_or_default()));
                 match followed.cursors.borrow().get(id).filter(|_| !unchecked.contains(id)) {
                     _ if !has_queue => {}
-                    Some(end) => self.go_on(*id, next, *end),
+                    // A slice is also offline while it moves between brokers.
+                    Some(end) => self.go_on(*id, next, *end, self.key.is_client()),
                     None => wait(*id, next, Cause::NoLeader),
                 }
             }
@@ -139,9 +140,8 @@ impl Subscriber {
     }
 
     /// The core is at `end`.
-    fn go_on(&self, partition: TopicIdPartition, next: Cursor, end: Cursor) {
-        // A slice is also offline while it moves between brokers.
-        let online_from = if self.key.is_client() { end.offset } else { next.offset };
+    fn go_on(&self, partition: TopicIdPartition, next: Cursor, end: Cursor, skips_qos_0: bool) {
+        let online_from = if skips_qos_0 { end.offset } else { next.offset };
         let lag = Lag { next, end, goes_first: true, online_from, refused: None };
         self.behind.borrow_mut().extend((next < end).then_some((partition, lag)));
     }
@@ -171,16 +171,18 @@ impl Subscriber {
         state.outbound.extend(self.saved_deliveries().into_iter().map(|delivery| (0, Some(delivery))));
     }
 
+    /// The leader epoch in which its core reads the partition.
+    pub fn epoch(&self, partition: &TopicIdPartition) -> Option<LeaderEpoch> {
+        let subscriptions = self.subscriptions.borrow();
+        let mut topics = subscriptions.iter().flat_map(|it| &it.interest.topics);
+        topics.find_map(|followed| followed.epochs.borrow().get(partition).copied())
+    }
+
     /// For a delivery that an ACL denies, and that has just left the queue. Its partition stays in the log from there on, until
     /// `is_allowed`. False if that cannot be done.
     pub fn pause_at(self: &Rc<Self>, delivery: &Delivery, is_allowed: impl Fn() -> bool + 'static) -> bool {
         let partition = delivery.position.partition;
-        let epoch = self
-            .subscriptions
-            .borrow()
-            .iter()
-            .flat_map(|it| &it.interest.topics)
-            .find_map(|followed| followed.epochs.borrow().get(&partition).copied());
+        let epoch = self.epoch(&partition);
         let Some(next) = delivery.cursor().filter(|_| epoch.is_some()) else { return false };
         self.queue.borrow_mut().retain(|it| {
             let is_paused = it.position.partition == partition && it.cursor().is_some();
@@ -229,10 +231,10 @@ impl Subscriber {
             // The starts of its subscriptions may be beyond a truncation too.
             if self.waiting.borrow().get(&id).is_some_and(|it| it.next != next && it.next.offset != END_OF_EPOCH) {
                 self.set_stale();
-            } else if self.waiting.borrow_mut().remove(&id).is_some()
+            } else if let Some(waiting) = self.waiting.borrow_mut().remove(&id)
                 && let Some((_, end)) = self.live_position(&id)
             {
-                self.go_on(id, next, end);
+                self.go_on(id, next, end, self.key.is_client() && matches!(waiting.cause, Cause::NoLeader));
             }
         }
         catch_up::start(self);

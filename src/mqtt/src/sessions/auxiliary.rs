@@ -2,11 +2,12 @@
 
 use super::record::{Holder, Key, UNKNOWN, read_i64, read_list};
 use super::state::{
-    put_list, put_position, put_positions, put_subscription, read_position, read_positions, read_subscription, read_u64,
+    put_epochs, put_list, put_position, put_positions, put_subscription, read_epochs, read_position, read_positions,
+    read_subscription, read_u64,
 };
 use crate::codec::encode::put_binary;
 use crate::codec::{ProtocolError, Reader, SubscriptionOptions};
-use crate::log::Position;
+use crate::log::{Epochs, Position};
 use crate::topics::Period;
 use bytes::{BufMut, Bytes};
 use corelog_base::{BrokerId, ProducerId, TimestampMs, TopicIdPartition, Uuid};
@@ -55,6 +56,8 @@ pub struct Deal {
     pub options: SubscriptionOptions,
     /// With their numbers, in order.
     pub messages: Vec<(u64, Position)>,
+    /// In which the slice has read them. Format version 4 has none.
+    pub epochs: Epochs,
 }
 
 impl Auxiliary {
@@ -173,6 +176,7 @@ fn put_notice(out: &mut Vec<u8>, notice: &Notice) -> u8 {
                 out.put_u64(*number);
                 put_position(out, *position);
             });
+            put_epochs(out, &deal.epochs);
             DEAL
         }
         Notice::Settle { finished, returned, begun } => {
@@ -191,7 +195,8 @@ fn read_notice(kind: u8, reader: &mut Reader<'_>) -> Result<Notice, ProtocolErro
             let ((group, options), slice) = (read_subscription(reader)?, read_holder(reader)?);
             let index = Some(reader.u8()?).filter(|index| *index < super::SLICES).ok_or(UNKNOWN)?;
             let messages = read_list(reader, |reader| Ok((read_u64(reader)?, read_position(reader)?)))?;
-            Notice::Deal(Deal { slice, index, group: group.into(), options, messages })
+            let epochs = if reader.0.is_empty() { Epochs::new() } else { read_epochs(reader)? };
+            Notice::Deal(Deal { slice, index, group: group.into(), options, messages, epochs })
         }
         SETTLE => Notice::Settle {
             finished: read_list(reader, read_u64)?,

@@ -59,11 +59,12 @@ impl Sessions {
         }
     }
 
-    /// A slice's assignments; none while it is changing hands.
-    pub fn stored_assignments(&self, key: &Key) -> Vec<Assignment> {
+    /// A slice's state, if it has orphaned assignments and is not changing hands.
+    pub fn state_with_orphans(&self, key: &Key) -> Option<State> {
         let table = self.table.borrow();
-        let entry = table.settled(key).ok().flatten();
-        entry.and_then(|it| Assignment::read_all(&mut Reader(&it.value.content.state)).ok()).unwrap_or_default()
+        let state = &table.settled(key).ok()??.value.content.state;
+        let has_orphans = Assignment::read_all(&mut Reader(state)).ok()?.iter().any(|it| it.is_orphaned);
+        has_orphans.then(|| State::decode(state).ok())?
     }
 
     /// For a session that ends. No other member gets the QoS 2 messages that it has in flight.

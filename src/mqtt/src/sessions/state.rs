@@ -12,6 +12,8 @@ use std::sync::Arc;
 const EXTENSION: u8 = 1;
 /// Precedes the leader epochs and the fingerprints, which format version 4 ignores.
 const EPOCHS: u8 = 2;
+/// Precedes the inbound messages' fingerprints, which it ignores too.
+const INBOUND_FINGERPRINTS: u8 = 3;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub struct State {
     pub outbound: Vec<(u16, Option<SavedDelivery>)>,
     /// The ids of QoS 2 messages from the client that it has not released. One with an intent may not be in the log.
     pub inbound: Vec<(u16, Option<Intent>)>,
+    /// By the packet ids of `inbound`.
+    pub inbound_fingerprints: Vec<(u16, u32)>,
     /// Where a position is a commit marker, the first record of its transaction that is not delivered.
     pub inner_positions: Positions,
     /// The client's Receive Maximum. 0 if its broker is too old to take messages that other brokers deal.
@@ -124,6 +128,14 @@ pub(super) fn read_positions(reader: &mut Reader<'_>) -> Result<Positions, Proto
         read_list(reader, |it| Ok((TopicIdPartition { topic_id, partition: it.u32()? as i32 }, Offset(read_i64(it)?))))
     })?;
     Ok(topics.into_iter().flatten().collect())
+}
+
+pub(super) fn put_epochs(out: &mut Vec<u8>, epochs: &Epochs) {
+    put_positions(out, &epochs.iter().map(|(id, epoch)| (*id, Offset(epoch.0.into()))).collect());
+}
+
+pub(super) fn read_epochs(reader: &mut Reader<'_>) -> Result<Epochs, ProtocolError> {
+    Ok(read_positions(reader)?.into_iter().map(|(id, it)| (id, LeaderEpoch(it.0 as i32))).collect())
 }
 
 fn put_by_id<T>(out: &mut Vec<u8>, items: &[(u16, Option<T>)], put: impl Fn(&mut Vec<u8>, &T)) {
@@ -232,8 +244,15 @@ impl State {
         let fingerprints = Vec::from_iter(self.outbound.iter().filter_map(|(_, it)| Some(it.as_ref()?.fingerprint)));
         if !self.epochs.is_empty() || fingerprints.iter().any(|it| *it != 0) {
             out.push(EPOCHS);
-            put_positions(&mut out, &self.epochs.iter().map(|(id, epoch)| (*id, Offset(epoch.0.into()))).collect());
+            put_epochs(&mut out, &self.epochs);
             put_list(&mut out, &fingerprints, |out, fingerprint| out.put_u32(*fingerprint));
+        }
+        if !self.inbound_fingerprints.is_empty() {
+            out.push(INBOUND_FINGERPRINTS);
+            put_list(&mut out, &self.inbound_fingerprints, |out, (packet_id, fingerprint)| {
+                out.put_u16(*packet_id);
+                out.put_u32(*fingerprint);
+            });
         }
         out.into()
     }
@@ -305,11 +324,16 @@ impl State {
         if reader.u8() == Ok(EXTENSION) {
             (state.inner_positions, state.receive_maximum) = (read_positions(reader)?, reader.u16()?);
         }
-        if reader.u8() == Ok(EPOCHS) {
-            state.epochs = read_positions(reader)?.into_iter().map(|(id, it)| (id, LeaderEpoch(it.0 as i32))).collect();
+        let mut next = reader.u8();
+        if next == Ok(EPOCHS) {
+            state.epochs = read_epochs(reader)?;
             let fingerprints: Vec<u32> = read_list(reader, Reader::u32)?;
             let deliveries = state.outbound.iter_mut().filter_map(|(_, it)| it.as_mut());
             deliveries.zip(fingerprints).for_each(|(delivery, fingerprint)| delivery.fingerprint = fingerprint);
+            next = reader.u8();
+        }
+        if next == Ok(INBOUND_FINGERPRINTS) {
+            state.inbound_fingerprints = read_list(reader, |reader| Ok((reader.u16()?, reader.u32()?)))?;
         }
         Ok(state)
     }

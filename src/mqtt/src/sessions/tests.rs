@@ -46,6 +46,7 @@ fn state() -> State {
             ),
         ],
         inbound: vec![(4, Some(Intent { from: position, producer: ProducerId(5), sequence: 6 })), (5, None)],
+        inbound_fingerprints: vec![(5, 12)],
         inner_positions: [(partition, Offset(2))].into(),
         receive_maximum: 20,
     }
@@ -103,7 +104,14 @@ fn auxiliary_records_are_read_back_and_skipped_by_readers_of_version_0() {
         Auxiliary::Notice(holder(1), Notice::Settle { finished: vec![1], returned: vec![2, 3], begun: vec![4] }),
         Auxiliary::Notice(
             holder(1),
-            Notice::Deal(Deal { slice: holder(2), index: 3, group: "g".into(), options: shares[0].options, messages }),
+            Notice::Deal(Deal {
+                slice: holder(2),
+                index: 3,
+                group: "g".into(),
+                options: shares[0].options,
+                messages,
+                epochs: state().epochs,
+            }),
         ),
     ] {
         let (key, value) = record.encode();

@@ -7,9 +7,9 @@ use super::{Group, Groups, RETRY_INTERVAL, send};
 use crate::codec::{Publish, Qos, SubscriptionOptions, empty_publish};
 use crate::context::{Context, Unavailable};
 use crate::delivery::{self, Delivery, Origin, Ticket};
-use crate::log::Position;
+use crate::log::{self, Epochs, Position, Positions, TRUNCATED};
 use crate::message::Message;
-use crate::sessions::{Holder, Key, SLICES, SavedDelivery};
+use crate::sessions::{Holder, Key, SLICES, SavedDelivery, State};
 use crate::topics::{TopicIndex, covers, filter_of};
 use corelog_base::TimestampMs;
 use corelog_ring::runtime;
@@ -33,7 +33,8 @@ pub(super) async fn run(groups: Rc<Groups>) {
 
 async fn adopt(groups: &Groups, text: &Arc<str>, group: &Group, index: u8) -> Result<(), Unavailable> {
     let (context, key) = (&groups.context, Key::Slice { group: text.clone(), index });
-    for mut assignment in groups.sessions.stored_assignments(&key).into_iter().filter(|it| it.is_orphaned) {
+    let Some(State { assignments, epochs, .. }) = groups.sessions.state_with_orphans(&key) else { return Ok(()) };
+    for mut assignment in assignments.into_iter().filter(|it| it.is_orphaned) {
         let find = || group.members.borrow().iter().rfind(|it| it.share_id == assignment.share_id).cloned();
         let Some(member) = find() else { continue };
         let from = group.adopted.borrow().get(&member.holder.id).map_or(0, |numbers| numbers[usize::from(index)]);
@@ -46,7 +47,8 @@ async fn adopt(groups: &Groups, text: &Arc<str>, group: &Group, index: u8) -> Re
             share_id: member.share_id,
             is_orphaned: true,
         };
-        let deliveries = load(groups, text, (member.holder.id, member.options), ticket, &assignment.messages).await?;
+        let deliveries =
+            load(groups, text, (member.holder.id, member.options), ticket, &assignment.messages, &epochs).await?;
         if find().is_some_and(|it| it.holder == member.holder) {
             group.adopted.borrow_mut().entry(member.holder.id).or_default()[usize::from(index)] = last + 1;
             send(context, context.core_of(member.holder.id), deliveries);
@@ -55,15 +57,21 @@ async fn adopt(groups: &Groups, text: &Arc<str>, group: &Group, index: u8) -> Re
     Ok(())
 }
 
-/// Deliveries for a member, by its id. Each has `ticket` with its own number.
+/// Deliveries for a member, by its id. Each has `ticket` with its own number. The slice has read the messages in `epochs`.
 pub(super) async fn load(
     groups: &Groups,
     text: &str,
     (member, options): (u64, SubscriptionOptions),
     ticket: Ticket,
     messages: &[(u64, Position)],
+    epochs: &Epochs,
 ) -> Result<Vec<(u64, Delivery)>, Unavailable> {
-    let saved = |&(_, position): &(_, _)| {
+    let current = current_epochs(&groups.context, messages)?;
+    let ends = truncations(&groups.context, epochs, &current).await?;
+    let saved = |&(_, mut position): &(_, Position)| {
+        if ends.get(&position.partition).is_some_and(|end| position.offset >= *end) {
+            position.offset = TRUNCATED;
+        }
         (
             0,
             Some(SavedDelivery {
@@ -79,6 +87,9 @@ pub(super) async fn load(
     let filter = filter_of(text).unwrap_or_default();
     let loaded =
         delivery::load(&groups.fanout, messages.iter().map(saved).collect(), |name, _| covers(filter, name)).await?;
+    if current_epochs(&groups.context, messages)? != current {
+        return Err(Unavailable);
+    }
     let deliveries = messages.iter().zip(loaded).map(|(&(number, position), (_, loaded))| {
         let ticket = Ticket { number, ..ticket };
         let message = loaded.map_or_else(|| stand_in(&groups.context, text), |it| it.message);
@@ -87,6 +98,23 @@ pub(super) async fn load(
         (member, Delivery { qos: if ticket.is_orphaned { Qos::ExactlyOnce } else { delivery.qos }, ..delivery })
     });
     Ok(deliveries.collect())
+}
+
+/// Of the messages' partitions that still exist. Fails if one has no leader.
+fn current_epochs(context: &Context, messages: &[(u64, Position)]) -> Result<Epochs, Unavailable> {
+    let partitions = messages.iter().map(|(_, it)| it.partition);
+    if partitions.clone().any(|id| log::is_leaderless(context, &id)) {
+        return Err(Unavailable);
+    }
+    Ok(partitions.filter_map(|id| Some((id, log::current_epoch(context, &id)?))).collect())
+}
+
+/// Where the `stored` epochs end that are not the `current` ones.
+async fn truncations(context: &Context, stored: &Epochs, current: &Epochs) -> Result<Positions, Unavailable> {
+    let mut changed = stored.clone();
+    changed.retain(|id, epoch| current.get(id).is_some_and(|it| it != epoch));
+    let ends = Box::pin(log::epoch_ends(context, &changed)).await?;
+    (ends.len() == changed.len()).then_some(ends).ok_or(Unavailable)
 }
 
 /// An expired message in place of one that retention has removed. The session drops it, and so passes its number.

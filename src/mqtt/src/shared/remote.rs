@@ -75,7 +75,7 @@ async fn hand_over(groups: Rc<Groups>, id: u64) {
     // A new task may start at once, in the middle of the sessions' records.
     runtime::let_others_run().await;
     let next = || groups.borrowed.unread.borrow_mut().get_mut(&id)?.pop_front();
-    while let Some(Deal { slice, index, group, options, mut messages }) = next() {
+    while let Some(Deal { slice, index, group, options, mut messages, epochs }) = next() {
         let share_id = || {
             groups
                 .groups
@@ -96,7 +96,7 @@ async fn hand_over(groups: Rc<Groups>, id: u64) {
             let unreadable = messages.extract_if(.., |(_, it)| log::is_leaderless(&groups.context, &it.partition));
             settle(&groups, unreadable.map(|(number, _)| (slice, number)), Outcome::Returned);
             let ticket = Ticket { slice, number: 0, index, share_id, is_orphaned: false };
-            match orphans::load(&groups, &group, (id, options), ticket, &messages).await {
+            match orphans::load(&groups, &group, (id, options), ticket, &messages, &epochs).await {
                 Ok(deliveries) => break send(&groups.context, groups.context.core_of(id), deliveries),
                 Err(_) => runtime::sleep(RETRY_INTERVAL).await,
             }

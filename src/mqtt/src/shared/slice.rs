@@ -7,7 +7,7 @@ use crate::buffers::{Charge, GUARANTEED_BYTES};
 use crate::codec::Qos;
 use crate::context::{Context, Unavailable, until, within};
 use crate::delivery::{self, BROKER_OPTIONS, Delivery, Origin, Subscriber, Ticket};
-use crate::log::{self, Cursors};
+use crate::log::{self, Cursors, Epochs};
 use crate::sessions::{
     Assignment, Content, Deal, Holder, Key, Notice, OpenRequest, SavedDelivery, SessionError, Sessions, State,
 };
@@ -358,8 +358,11 @@ impl Slice {
                     group: self.text.clone(),
                     options: *options,
                     messages: Vec::new(),
+                    epochs: Epochs::new(),
                 };
-                round.remote.entry(*holder).or_insert_with(new).messages.push((number, copy.position));
+                let (deal, partition) = (round.remote.entry(*holder).or_insert_with(new), copy.position.partition);
+                deal.messages.push((number, copy.position));
+                deal.epochs.extend(self.subscriber.epoch(&partition).map(|epoch| (partition, epoch)));
             }
             let charge = context.in_flight.charge();
             charge.set(delivery.bytes().min(GUARANTEED_BYTES));

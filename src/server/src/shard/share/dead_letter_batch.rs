@@ -55,6 +55,10 @@ impl DeadLetterBatch {
             let mut copy = copies.remove(&offset).unwrap_or_default();
             // A compacted topic refuses a letter without a key, and takes one without a value for a tombstone.
             if HEADER_LEN + bare + size(&copy) > self.bytes_max {
+                tracing::warn!(
+                    partition = %self.source, group = %self.group,
+                    "the dead letter of offset {offset} gets no copy of its value, which exceeds max.message.bytes of the dead-letter topic"
+                );
                 copy = [copy[0].take(), Some(Vec::new())];
                 if copy[0].is_none() || HEADER_LEN + bare + size(&copy) > self.bytes_max {
                     copy = KeyAndValue::default();
