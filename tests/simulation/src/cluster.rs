@@ -30,6 +30,8 @@ pub struct Cluster {
     pub history: RefCell<History>,
     /// The faults are over: clients finish.
     pub healed: Cell<bool>,
+    /// MQTT subscribers keep their connections, however silent.
+    pub subscribers_stay: Cell<bool>,
     /// A broker's log was damaged, or its disk emptied. That happens once in a seed.
     pub has_lost_files: Cell<bool>,
     /// The same for a voter.
@@ -63,6 +65,7 @@ impl Cluster {
             holders: RefCell::default(),
             history,
             healed,
+            subscribers_stay: Cell::new(false),
             has_lost_files,
             has_emptied_voter,
             has_had_second_quorum,

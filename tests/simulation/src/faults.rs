@@ -154,6 +154,23 @@ pub async fn inject(cluster: &Rc<Cluster>, situation: Situation, duration: Durat
         fault.await;
     }
     sim::set_hiccups(Hiccups::default());
+    if situation == Situation::Mqtt && !cluster.is_standalone() && one_in(2) {
+        cut_two_brokers_apart(cluster).await;
+    }
+}
+
+/// For long enough that other brokers take over the shared subscriptions of one that misses its MQTT heartbeats.
+async fn cut_two_brokers_apart(cluster: &Cluster) {
+    cluster.subscribers_stay.set(true);
+    // The brokers with members have to write heartbeats first.
+    pause(8000..12_000).await;
+    let (one, duration) = (cluster.any_broker(), millis(25_000..35_000));
+    let other = pick(&Vec::from_iter(cluster.nodes.iter().filter(|it| it.is_broker && it.id != one.id)));
+    tracing::info!("FAULT nodes {} and {} are cut apart for {duration:?}", one.id, other.id);
+    one.machine.cut_link_to(other.machine, duration);
+    other.machine.cut_link_to(one.machine, duration);
+    sleep(duration).await;
+    cluster.subscribers_stay.set(false);
 }
 
 impl Injector {

@@ -106,6 +106,9 @@ impl Device {
                 heard_at = clock::mono();
                 self.handle(connection, frame?).await?;
             }
+            if cluster.subscribers_stay.get() && matches!(self.role, Role::Subscriber { .. }) {
+                continue;
+            }
             // As by a Keep Alive, since a broker that has lost power closes nothing.
             if tick > heard_at.plus_ms(if cluster.healed.get() { 8000 } else { 1000 }) {
                 return None;
