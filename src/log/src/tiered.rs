@@ -8,6 +8,7 @@ use crate::core::Log;
 use crate::format::epochs::{EpochStart, Epochs};
 use crate::segment::Segment;
 use corelog_base::{Offset, TimestampMs};
+use std::ops::Range;
 
 /// How far the log is uploaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,15 @@ pub struct RemotePrefix {
     pub epochs: Epochs,
     /// The producers at that offset, as a `.snapshot` file.
     pub producer_snapshot: Vec<u8>,
+}
+
+/// A local segment that is not uploaded yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingUpload {
+    pub offsets: Range<Offset>,
+    pub bytes: u64,
+    /// By the retention of both tiers, once the earlier segments are gone.
+    pub is_expired: bool,
 }
 
 impl Log {
@@ -112,6 +122,21 @@ impl Log {
     pub fn bytes_not_tiered(&self) -> u64 {
         let from = self.segment_index(self.uploaded_end());
         self.segments.range(from..).map(|segment| u64::from(segment.written.size)).sum()
+    }
+
+    /// Oldest first, with the active segment.
+    pub fn pending_uploads(&self, now: TimestampMs) -> Vec<PendingUpload> {
+        let Some(config) = self.config.tiered.filter(|_| self.is_copied()) else { return Vec::new() };
+        let mut later_bytes = self.bytes_not_tiered();
+        let describe = |segment: &Segment| {
+            let bytes = u64::from(segment.written.size);
+            later_bytes -= bytes;
+            let is_old =
+                segment.age().is_some_and(|age| (0..now.0.saturating_sub(age.0)).contains(&config.retention_ms));
+            let is_excess = u64::try_from(config.retention_bytes).is_ok_and(|max| later_bytes >= max);
+            PendingUpload { offsets: segment.base..segment.written.next, bytes, is_expired: is_old || is_excess }
+        };
+        self.segments.range(self.segment_index(self.uploaded_end())..).map(describe).collect()
     }
 
     /// Segments and bytes that wait for their upload. The active segment does not count.

@@ -16,6 +16,8 @@ pub enum ErrorKind {
     Misconfigured,
     /// The store is down, slow or throttling.
     Unavailable,
+    /// The store has no room, or its quota is reached.
+    Full,
     /// Too many reads are waiting.
     Busy,
     /// The store returned bytes that are not the ones written.

@@ -124,6 +124,66 @@ def test_a_hold_does_not_fill_the_disk(make_disk, make_node, tmp_path):
     wait_for(lambda: not list(disk.path.glob("data/t-0/*.log.deleted")), "the files go without their delay", 30)
 
 
+@pytest.mark.loop_mount
+def test_a_hold_makes_room_in_a_full_store_before_the_disk_fills(make_disk, make_node, root, tmp_path):
+    disk, store = make_disk(64), make_disk(64)
+    root.rmdir() if root.exists() else None
+    (store.path / "objects").mkdir()
+    root.symlink_to(store.path / "objects")
+    node = started(make_node(log_dirs=disk.path / "data"))
+    topic = Topic(node, "t").write(40).wait_until_remote()
+    backup = back_up(node, tmp_path / "backup")
+    node.broker.kill()
+    shutil.rmtree(disk.path / "data")
+    run([CORELOG, "restore", "-c", properties_file(node), backup, "--take-ownership"])
+    topic = same_topic(topic, started(node))
+    assert topic.configure(retention_bytes=1, local_retention_bytes=1) == 0
+    run(["dd", "if=/dev/zero", f"of={store.path}/other", "bs=1k"], check=False)
+    topic.write(30)
+    wait_for_error(node, "Make room in the store")
+    topic.check_records()
+    (disk.path / "other").write_bytes(bytes(shutil.disk_usage(disk.path).free - (6 << 20)))
+    wait_for(lambda: 0 not in topic.segment_starts(root), "retention resumes", 60)
+    report = health(node.broker)
+    assert report["recovery_hold"]["deleted_for_space"] and report["status"] == "degraded"
+
+
+def test_the_preview_has_the_expired_records_that_are_not_uploaded_yet(make_node, tmp_path):
+    node = started(make_node())
+    topic = Topic(node, "t", segment_bytes=1 << 20, remote_copy_lag_ms=-1).write(5)
+    assert restore(node, back_up(node, tmp_path / "backup"), "--take-ownership").code == 0
+    assert same_topic(topic, started(node)).configure(retention_ms=1000, local_retention_ms=1000) == 0
+    rows = lambda: [line.split() for line in accept("preview", node.broker).out.splitlines() if line.startswith("t-0")]
+    [[_, _, size, offset]] = wait_for(rows, "the preview", 30)
+    assert int(size) > 500 and offset == "5"
+
+
+def test_an_imported_schema_id_does_not_replace_the_jump(make_node, tmp_path):
+    node = started(make_node(**REGISTRY))
+    first = Registry(node.broker).register("first", record("first"))
+    assert restore(node, back_up(node, tmp_path / "backup"), "--take-ownership").code == 0
+    registry = Registry(started(node).broker)
+    registry("PUT /mode/second", mode="IMPORT")
+    assert registry.register("second", record("second"), id=first + 1) == first + 1
+    assert registry.register("third", record("third")) > 100_000
+
+
+def test_late_objects_of_a_partition_that_was_restored_empty_replace_no_record(make_node, root, tmp_path):
+    old, new = started(make_node()), make_node()
+    topic = Topic(old, "t")
+    old.broker.restart()
+    topic.write(60).wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    old.broker.kill()
+    shutil.move(directory := next(root.glob("t-*/0")), tmp_path / "late")
+    as_printed("restore", new, root)
+    topic = same_topic(topic, started(new), 0).write(20).wait_until_remote()
+    shutil.copytree(tmp_path / "late", directory, dirs_exist_ok=True)
+    new.broker.restart()
+    assert topic.send(20)["BaseOffset"] == 20
+    topic.check_records()
+
+
 def test_no_restore_of_a_backup_gives_an_id_or_a_leader_epoch_again(make_node, tmp_path):
     node = started(make_node(**REGISTRY))
     topic, first = Topic(node, "t", **LOCAL).write(5), Registry(node.broker).register("first", record("first"))
@@ -285,8 +345,8 @@ def test_segments_that_arrive_after_a_restore_are_reported_and_then_served(make_
     assert restore(node, backup, "--take-ownership").code == 0
     [file.unlink() for file in directory.iterdir() if int(file.name[:20]) < 20]
     topic = same_topic(topic, started(node))
+    wait_for_error(node, "lacks the segment from offset 0 to 10")
     assert first_offset(node) == 20
-    wait_for_error(node, "Put them back")
     shutil.copytree(tmp_path / "late", directory, dirs_exist_ok=True)
     wait_for(lambda: accept("accept", node.broker).code == 0, "the end of the hold")
     let_retention_run(node, "new")
@@ -349,6 +409,8 @@ def test_a_backup_brings_back_a_deleted_topic_and_deleted_records(make_node, roo
     same_topic(cut, node)
     let_retention_run(node, "new")
     wait_for(lambda: "stray_logs" in health(node.broker), "the local records are kept")
+    [size] = [line.split()[2] for line in accept("preview", node.broker).out.splitlines() if line.startswith("cut-0")]
+    assert int(size) >= health(node.broker)["stray_logs"]["bytes"] > 3000
 
 
 def test_a_backup_is_not_restored_onto_another_store(make_node, tmp_path):

@@ -57,7 +57,7 @@ def existing(node, name, end):
 
 
 def same_topic(topic, node, end=None):
-    return existing(node, topic.name, end or topic.end)
+    return existing(node, topic.name, topic.end if end is None else end)
 
 
 def started(node):

@@ -9,8 +9,8 @@ use crate::remote_ownership::{
 };
 use clap::Args;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
-use corelog_config::Config;
 use corelog_config::meta_properties::META_PROPERTIES;
+use corelog_config::{Config, Role};
 use corelog_log_dirs::{all_dirs, read_meta, remote_owner};
 use corelog_metadata::recovery::HOLD_ADVICE;
 use corelog_remote_storage::block_on;
@@ -96,7 +96,12 @@ pub fn restore(
     }
     let restored =
         format!("Restored node {} as of {}. Start it without formatting.", manifest.node_id, manifest.time.utc());
-    if !is_tiered {
+    if !is_tiered && config.role == Role::Broker {
+        return Ok(format!(
+            "{restored}\nRetention spares the recovered records only if the controllers are restored too. Otherwise raise the \
+             topics' retention before you start this broker."
+        ));
+    } else if !is_tiered {
         return Ok(format!("{restored}\n{HOLD_ADVICE}"));
     }
     let cluster_id = read_meta(&config.metadata_log_dir).map_err(|error| error.to_string())?.cluster_id;

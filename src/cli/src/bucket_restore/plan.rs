@@ -48,6 +48,8 @@ pub(super) struct Plan {
     pub metadata_records: Vec<MetadataRecord>,
     /// As far as the catalog and the segments tell.
     pub next_producer_id: i64,
+    /// The same, of any partition.
+    pub leader_epoch_max: i32,
     pub is_read_only: bool,
     pub notes: Vec<String>,
 }
@@ -106,6 +108,9 @@ impl Plan {
         let chosen = plan.choose_topics(content.topics, |id| adopts_unlisted && !content.topics_of_others.contains(id));
         plan.add_logs(storage, chosen, &content.brokers, content.is_catalog_chosen).await?;
         plan.note_incomplete(&content.incomplete);
+        let recorded = content.brokers.leader_epochs.values().flat_map(BTreeMap::values).copied();
+        let uploaded = plan.topics.values().flat_map(|topic| topic.logs.values()).map(|log| log.epoch_max.0);
+        plan.leader_epoch_max = recorded.chain(uploaded).fold(0, i32::max);
         plan.add_groups(content.brokers);
         plan.add_internal_topics(config);
         let logs = plan.topics.values().flat_map(|topic| topic.logs.values());

@@ -123,8 +123,8 @@ fn format_standalone(config: &Config, now: TimestampMs) -> Outcome<()> {
 }
 
 /// The epoch in which the restore writes, and the partition's first in the new cluster.
-fn restore_epoch(log: Option<&RemoteLog>) -> LeaderEpoch {
-    LeaderEpoch(log.map_or(0, |log| log.epoch_max.0.saturating_add(recovery::EPOCH_STEP)))
+fn restore_epoch(log: &RemoteLog) -> LeaderEpoch {
+    LeaderEpoch(log.epoch_max.0.saturating_add(recovery::EPOCH_STEP))
 }
 
 fn metadata_records(plan: &Plan, now: TimestampMs) -> Vec<MetadataRecord> {
@@ -141,18 +141,21 @@ fn metadata_records(plan: &Plan, now: TimestampMs) -> Vec<MetadataRecord> {
             records.push(TopicRecord { name: name.into(), topic_id: topic.id }.into());
             records.extend(topic.configs.iter().map(|entry| config(ResourceType::Topic, name, entry)));
         }
+        let leader_epoch = match topic.logs.get(&index) {
+            Some(log) => restore_epoch(log).0,
+            // Objects that arrive late must not pass for the later history, and the registry has to skip ids.
+            None if topic.is_tiered() || name == SCHEMAS_TOPIC => {
+                plan.leader_epoch_max.saturating_add(recovery::EPOCH_STEP)
+            }
+            None => 0,
+        };
         // Only the first replica has the log. It leaves the ISR when it registers, and is elected as the last known leader.
         let partition = PartitionRecord {
             partition_id: index,
             topic_id: topic.id,
             isr: replicas[..1].to_vec(),
             leader: replicas[0],
-            // The jump makes the registry skip the ids that are newer than the catalog.
-            leader_epoch: restore_epoch(topic.logs.get(&index)).0.max(if name == SCHEMAS_TOPIC {
-                recovery::EPOCH_STEP
-            } else {
-                0
-            }),
+            leader_epoch,
             partition_epoch: 0,
             directories: vec![Uuid::ZERO; replicas.len()],
             replicas,
@@ -176,7 +179,7 @@ struct LocalLog {
 impl LocalLog {
     /// It aborts the open transactions, which would hold up `read_committed` consumers forever.
     fn after(log: &RemoteLog, now: TimestampMs) -> Self {
-        let (epoch, mut epochs, mut batches) = (restore_epoch(Some(log)), log.epochs.clone(), Vec::new());
+        let (epoch, mut epochs, mut batches) = (restore_epoch(log), log.epochs.clone(), Vec::new());
         epochs.note(epoch, log.end);
         for (offset, &(producer, producer_epoch, coordinator_epoch)) in (log.end.0..).zip(&log.open_transactions) {
             let marker = EndTxnMarker { commit: false, coordinator_epoch };
@@ -191,7 +194,7 @@ impl LocalLog {
     }
 
     fn of(records: &[Record], now: TimestampMs) -> Self {
-        let (epoch, zero) = (restore_epoch(None), Offset::ZERO);
+        let (epoch, zero) = (LeaderEpoch(0), Offset::ZERO);
         let mut log = Self {
             start: zero,
             base: zero,

@@ -99,7 +99,9 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     let strays = node.shared().stray_logs.summary(FAULTS_LISTED_MAX);
     let log_warnings = node.shared().log_warnings.sample(FAULTS_LISTED_MAX);
     let full_state = full_state_kinds(&node.shared().state_budget);
+    let hold = monitor.recovery_hold().await;
     let has_problem = fault_count > 0
+        || hold.as_ref().is_some_and(|it| it.has_deleted_for_space)
         || !full_state.is_empty()
         || !log_warnings.is_empty()
         || strays.with_missing_records > 0
@@ -133,7 +135,7 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     if strays.count > 0 {
         report["stray_logs"] = strays_json(&strays);
     }
-    if let Some(hold) = monitor.recovery_hold().await {
+    if let Some(hold) = hold {
         let advice = "Check the recovered records and their retention, then run `corelog accept-recovery`.";
         report["recovery_hold"] = serde_json::json!({
             "logs": hold.logs, "bytes": hold.bytes, "deleted_for_space": hold.has_deleted_for_space, "advice": advice

@@ -128,6 +128,10 @@ impl Compared {
         self.shared_end
     }
 
+    pub fn needed_until(&self) -> Option<Offset> {
+        self.needed_until
+    }
+
     pub fn has_missing_records(&self) -> bool {
         self.needed_until.is_some()
     }

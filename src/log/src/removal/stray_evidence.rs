@@ -19,6 +19,8 @@ pub struct StrayEvidence {
     pub deleted_topic: Option<Uuid>,
     /// Its disk is full, and its topic puts availability before records, with `unclean.leader.election.enable`.
     pub must_make_room: bool,
+    /// A recovery has not been accepted yet.
+    pub is_held: bool,
     pub replica: Option<HealthyReplica>,
     pub compared: Option<Compared>,
 }
@@ -30,11 +32,14 @@ impl StrayEvidence {
             (Cause::Unknown, _) | (Cause::Journal, None) => return None,
             (_, Some(topic_id)) => return Some(Reason::ReplicaDeleted(topic_id)),
             (Cause::Truncation, None) if self.must_make_room => return Some(Reason::UncleanElection),
-            (_, None) => self.replica?,
+            (_, None) => self.replica.filter(|_| !self.is_held)?,
         };
-        match self.compared.filter(|compared| replica.safe_end >= compared.shared_end)?.needed_until {
-            Some(end) => (replica.log_start >= end).then_some(Reason::BelowLogStart(replica.log_start)),
-            None => Some(Reason::Copied),
+        let compared = self.compared.filter(|compared| replica.safe_end >= compared.shared_end)?;
+        match compared.needed_until {
+            None if compared.shared_end > replica.log_start || replica.log_start == Offset::ZERO => {
+                Some(Reason::Copied)
+            }
+            end => (Some(replica.log_start) >= end).then_some(Reason::BelowLogStart(replica.log_start)),
         }
     }
 }
@@ -62,6 +67,7 @@ mod tests {
         for (compared, reason) in [
             (None, None),
             (Some((50, None)), Some(Reason::Copied)),
+            (Some((10, None)), Some(Reason::BelowLogStart(Offset(10)))),
             (Some((51, None)), None),
             (Some((50, Some(11))), None),
             (Some((50, Some(10))), Some(Reason::BelowLogStart(Offset(10)))),
@@ -69,6 +75,7 @@ mod tests {
         ] {
             for cause in [Cause::Damage, Cause::Truncation, Cause::Rebuild, Cause::MissedTombstones, Cause::Move] {
                 assert_eq!(evidence(compared).reason(cause), reason, "{compared:?} {cause:?}");
+                assert_eq!(StrayEvidence { is_held: true, ..evidence(compared) }.reason(cause), None);
                 assert_eq!(StrayEvidence { replica: None, ..evidence(compared) }.reason(cause), None);
             }
             assert_eq!([Cause::Unknown, Cause::Journal].map(|cause| evidence(compared).reason(cause)), [None; 2]);

@@ -1,5 +1,6 @@
 //! Replays records, whichever registry wrote them. Schemas are not parsed, so old ones that are invalid today stay.
 
+use super::SKIPPED_IDS_MIN;
 use super::{Context, Image, Subject, Version};
 use crate::annotations::value_bytes;
 use crate::names;
@@ -7,6 +8,7 @@ use crate::records::{COMMON_SPELLINGS, HighestIds, Key, ParsedKey, SchemaValue, 
 use crate::settings::{ALIAS, Config, Mode};
 use crate::stored::{Extras, Guid, SchemaKey, StoredSchema};
 use corelog_base::{Offset, Uuid};
+use corelog_metadata::recovery::is_inherited;
 use corelog_schema::Format;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -109,7 +111,11 @@ impl Image {
         let epoch = self.record_epoch;
         self.update_context(context, |context| {
             if id > context.highest_id {
-                (context.highest_id, context.id_epoch) = (id, epoch);
+                // An imported id of the lost history does not replace the jump.
+                if !is_inherited(context.id_epoch, epoch) || id - context.highest_id >= SKIPPED_IDS_MIN {
+                    context.id_epoch = epoch;
+                }
+                context.highest_id = id;
             }
             SchemaKey { context: context.index, id }
         })

@@ -80,7 +80,7 @@ pub(crate) struct Context {
     pub index: u32,
     /// The highest id that it has ever had.
     pub highest_id: i32,
-    /// The leader epoch of the record that gave that id.
+    /// The leader epoch of the record that gave that id, or an earlier one until the ids have jumped after a recovery.
     id_epoch: LeaderEpoch,
     /// The highest id according to the NOOP record.
     recorded_id: i32,
@@ -92,14 +92,16 @@ impl Context {
     /// The id of a new schema in leader epoch `current`, which shows whether a recovery has come in between.
     /// A topic that was created after the recovery does not show it, so there `is_recovered` does.
     pub fn next_id(&self, current: LeaderEpoch, is_recovered: bool, now: TimestampMs) -> Option<i32> {
-        let skips = is_inherited(self.id_epoch, current) || (is_recovered && self.highest_id == 0);
+        let skips = is_inherited(self.id_epoch, current) || (is_recovered && self.highest_id < SKIPPED_IDS_MIN);
         self.highest_id.checked_add(if skips { skipped_ids(now) } else { 1 })
     }
 }
 
+const SKIPPED_IDS_MIN: i32 = 100_000;
+
 /// The history that a recovery has lost may have given the next ids, and so may another recovery from the same state.
 fn skipped_ids(now: TimestampMs) -> i32 {
-    100_000 + now.0.rem_euclid(1_000_000) as i32
+    SKIPPED_IDS_MIN + now.0.rem_euclid(1_000_000) as i32
 }
 
 /// Sizes, for metrics and limits.

@@ -80,6 +80,8 @@ impl Explainer {
                 (ErrorKind::Misconfigured, format!("Object Lock demands a checksum: do not set {key} to false"))
             } else if has(&["BlobImmutableDueTo"]) {
                 (ErrorKind::Misconfigured, "An immutability policy or a legal hold protects the object".to_owned())
+            } else if has(&["No space left", "uota exceeded", "QuotaExceeded", "StorageFull", "507 Insufficient"]) {
+                (ErrorKind::Full, "Make room in the store, or lower the topics' retention".to_owned())
             } else if has(&["RequestTimeTooSkewed"]) {
                 (ErrorKind::Misconfigured, "Correct this machine's clock".to_owned())
             } else if matches!(error, PermissionDenied { .. } | Unauthenticated { .. })

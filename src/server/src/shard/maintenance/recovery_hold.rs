@@ -37,12 +37,16 @@ pub(super) async fn spares(shard: &Shard, partition: &Partition) -> bool {
     if !dir.health().is_full() && !is_about_to_fill(shard, partition, dir.path()).await {
         return true;
     }
+    report_deletion(shard, partition);
+    false
+}
+
+pub(in crate::shard) fn report_deletion(shard: &Shard, partition: &Partition) {
     shard.shared.has_deleted_held_records.store(true, Ordering::Relaxed);
     tracing::warn!(
         topic = %partition.name.topic, partition = %partition.name,
         "the disk is about to fill, so retention deletes recovered records although the recovery is not accepted"
     );
-    false
 }
 
 /// Waits until a recovery is held while a disk has so little room that the next check of retention may come too late.
@@ -52,16 +56,23 @@ pub(super) async fn until_short_of_room(shard: &Shard) {
             shard.image_taken.listen().await;
         }
         runtime::sleep(ROOM_CHECK_INTERVAL).await;
-        for dir in shard.shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed()) {
-            let path = dir.path().to_owned();
-            let space = Disk::of(&path).run(move || fs::free_and_total_bytes(&path));
-            if let Some(Ok((free, total))) = unless_hung(dir.health(), space).await
-                && free < total / FORECAST_BELOW_PART
-            {
-                return;
-            }
+        if is_short_of_room(shard).await {
+            return;
         }
     }
+}
+
+pub(in crate::shard) async fn is_short_of_room(shard: &Shard) -> bool {
+    for dir in shard.shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed()) {
+        let path = dir.path().to_owned();
+        let space = Disk::of(&path).run(move || fs::free_and_total_bytes(&path));
+        if let Some(Ok((free, total))) = unless_hung(dir.health(), space).await
+            && free < total / FORECAST_BELOW_PART
+        {
+            return true;
+        }
+    }
+    false
 }
 
 async fn is_about_to_fill(shard: &Shard, partition: &Partition, dir: &Path) -> bool {

@@ -52,6 +52,10 @@ fn has_partition_name(log: &StrayLog) -> bool {
     log.path.ends_with(log.partition.to_string())
 }
 
+fn may_have_diverged(log: &StrayLog) -> bool {
+    matches!(log.cause, Cause::Truncation | Cause::Reassignment)
+}
+
 fn id_of(log: &StrayLog) -> Option<TopicIdPartition> {
     Some(TopicIdPartition { topic_id: log.topic_id?, partition: log.partition.partition })
 }
@@ -116,6 +120,14 @@ impl StrayLogs {
                 .map(|entry| (entry.log.clone(), entry.log.cause != Cause::Unknown))
                 .collect(),
         }
+    }
+
+    /// Those that a recovery holds, each with the log start offset from which on it would be deleted.
+    pub(in crate::shard) fn held(&self) -> Vec<(StrayLog, Offset)> {
+        let needed_until = |entry: &Entry| entry.compared.and_then(|(it, _)| it.needed_until()).unwrap_or_default();
+        let state = self.state();
+        let held = state.entries.values().filter(|entry| may_have_diverged(&entry.log));
+        held.map(|entry| (entry.log.clone(), needed_until(entry))).collect()
     }
 
     pub(in crate::shard) fn note_deleted_topics(&self, delta: &MetadataDelta) {
@@ -335,10 +347,7 @@ async fn evidence(
         return Some(evidence);
     }
     // An inherited log start offset is no evidence that its records may go.
-    let may_have_diverged = matches!(stray.cause, Cause::Truncation | Cause::Reassignment);
-    if may_have_diverged && recovery::is_held(&image) {
-        return Some(evidence);
-    }
+    evidence.is_held = may_have_diverged(stray) && recovery::is_held(&image);
     // It does not get in sync while the stray log takes its room.
     if strays.room.is_paused(&id) {
         let start = move |owner: Rc<Shard>| async move { owner.partition(&id).map(|it| it.start_offset()) };
@@ -354,7 +363,7 @@ async fn evidence(
     if let Some((compared, _)) = known {
         evidence.compared = Some(compared);
     } else {
-        if may_have_diverged {
+        if may_have_diverged(stray) {
             // The remote tier has the records before the local start, but not those that diverged.
             log.files.start = log.replica.log_start;
         }

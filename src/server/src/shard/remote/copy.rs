@@ -237,7 +237,9 @@ impl Manager {
                 }
             }
         };
-        match or(async { Some(logs.storage.copy_segment(metadata, data).await) }, unwanted).await {
+        let copied = or(async { Some(logs.storage.copy_segment(metadata, data).await) }, unwanted).await;
+        self.is_store_full.set(matches!(&copied, Some(Err(error)) if error.kind == ErrorKind::Full));
+        match copied {
             Some(Ok(custom_metadata)) if self.is_wanted(upload).await => segment.custom_metadata = custom_metadata,
             Some(Err(error)) => {
                 // A later job deletes the objects. With a store that hangs, that would delay the error by minutes.

@@ -6,12 +6,14 @@ use crate::shard::maintenance::recovery_hold::{held_end, holds_local_segments};
 use crate::shard::maintenance::retention::look_at_ages;
 use crate::shard::{Shard, call_all};
 use corelog_base::{BrokerId, Offset, TopicIdPartition, TopicPartition};
+use corelog_log::tiered::PendingUpload;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::recovery::{is_held, is_inherited};
 use corelog_remote_log::{Lineage, PartitionSegments, Segment};
 use corelog_ring::runtime;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 const LOGS_PER_TURN: usize = 64;
 
@@ -28,6 +30,16 @@ pub struct HeldLog {
     pub is_incomplete: bool,
 }
 
+impl HeldLog {
+    fn empty(name: TopicPartition) -> Self {
+        Self { name, bytes: 0, expired_bytes: 0, next_start: Offset::ZERO, is_incomplete: false }
+    }
+}
+
+pub(super) fn must_make_room(shard: &Shard) -> bool {
+    shard.shared.remote_logs.get().is_some_and(|logs| logs.must_make_room.load(Ordering::Relaxed))
+}
+
 /// Looks at the segments that the partition's leader may delete. A log start offset may be inherited too, so during the hold
 /// only DeleteRecords lets an inherited segment go.
 pub(super) fn with_deletable<R>(
@@ -36,7 +48,8 @@ pub(super) fn with_deletable<R>(
     segments: &PartitionSegments,
     look: impl FnOnce(&mut dyn Iterator<Item = &Segment>) -> R,
 ) -> R {
-    let (held_in, ordered) = (partition.leads().filter(|_| shard.with_image(is_held)), partition.ordered_start());
+    let (held_in, ordered) =
+        (partition.leads().filter(|_| shard.with_image(is_held) && !must_make_room(shard)), partition.ordered_start());
     let is_spared = |segment: &Segment| {
         segment.is_finished()
             && segment.end > ordered
@@ -68,7 +81,24 @@ pub async fn held_logs(shard: &Rc<Shard>, with_ages: bool) -> Vec<HeldLog> {
     let (image, node) = (shard.image(), shard.shared.identity.node_id);
     let unopened =
         runtime::blocking_for_requests(move || unopened_logs(&image, node, open.into_iter().flatten().collect()));
-    held.into_iter().flatten().chain(unopened.await).collect()
+    let mut held = Vec::from_iter(held.into_iter().flatten().chain(unopened.await));
+    add_stray_logs(&mut held, shard);
+    held
+}
+
+/// One that is not compared yet counts as expired.
+fn add_stray_logs(held: &mut Vec<HeldLog>, shard: &Shard) {
+    let strays = shard.shared.stray_logs.held();
+    if strays.is_empty() {
+        return;
+    }
+    let mut by_name = BTreeMap::from_iter(held.drain(..).map(|log| (log.name.clone(), log)));
+    for (stray, needed_until) in strays {
+        let log = by_name.entry(stray.partition.clone()).or_insert_with(|| HeldLog::empty(stray.partition));
+        log.bytes += stray.bytes;
+        log.expired_bytes += if needed_until <= log.next_start { stray.bytes } else { 0 };
+    }
+    held.extend(by_name.into_values());
 }
 
 /// Nothing is known of a log in a failed directory, and retention would apply to it when it returns.
@@ -76,17 +106,18 @@ fn unopened_logs(image: &MetadataImage, node: BrokerId, open: BTreeSet<TopicIdPa
     let unopened = image.partitions().filter(|(id, it)| it.replicas.contains(&node) && !open.contains(id));
     let unknown = |id: TopicIdPartition| {
         let name = TopicPartition { topic: image.topic_by_id(&id.topic_id)?.name.clone(), partition: id.partition };
-        Some(HeldLog { name, bytes: 0, expired_bytes: 0, next_start: Offset::ZERO, is_incomplete: true })
+        Some(HeldLog { is_incomplete: true, ..HeldLog::empty(name) })
     };
     unopened.filter_map(|(id, _)| unknown(id)).collect()
 }
 
 async fn held_log(shard: &Rc<Shard>, partition: &Rc<Partition>, with_ages: bool) -> Option<HeldLog> {
-    let (name, next_start) = (partition.name.clone(), partition.start_offset());
-    let mut held = HeldLog { name, bytes: 0, expired_bytes: 0, next_start, is_incomplete: false };
-    if holds_local_segments(shard, partition) {
+    let mut held = HeldLog { next_start: partition.start_offset(), ..HeldLog::empty(partition.name.clone()) };
+    if with_ages && held_end(shard, partition).is_some() {
         let is_hung = partition.with_log(|log| log.health().is_hung());
-        held.is_incomplete = with_ages && (is_hung || look_at_ages(shard, partition).await.is_err());
+        held.is_incomplete = is_hung || look_at_ages(shard, partition).await.is_err();
+    }
+    if holds_local_segments(shard, partition) {
         add_local_segments(&mut held, shard, partition);
     }
     if partition.is_tiered() && partition.follows().is_none() {
@@ -94,7 +125,10 @@ async fn held_log(shard: &Rc<Shard>, partition: &Rc<Partition>, with_ages: bool)
         // The store may have further segments until a leader has been compared with it.
         match index.segments(partition.id).filter(|_| partition.leads().is_some() && !partition.is_uncompared()) {
             Some(_) if !partition.is_inherited(Default::default()) => {}
-            Some(segments) => add_remote_segments(&mut held, shard, partition, segments),
+            Some(segments) => {
+                add_remote_segments(&mut held, shard, partition, segments);
+                add_pending_uploads(&mut held, shard, partition);
+            }
             None => held.is_incomplete = true,
         }
     }
@@ -119,8 +153,21 @@ fn add_remote_segments(held: &mut HeldLog, shard: &Shard, partition: &Partition,
     });
     held.next_start = held.next_start.max(retained.map_or(Offset::ZERO, |(_, retained)| retained));
     for segment in segments.iter().filter(|segment| segment.is_finished()) {
-        let size = u64::from(segment.size_bytes);
-        held.bytes += if partition.is_inherited(segment.epoch_at(segment.start)) { size } else { 0 };
-        held.expired_bytes += if segment.end <= held.next_start { size } else { 0 };
+        let (size, is_expired) = (u64::from(segment.size_bytes), segment.end <= held.next_start);
+        held.bytes += if is_expired || partition.is_inherited(segment.epoch_at(segment.start)) { size } else { 0 };
+        held.expired_bytes += if is_expired { size } else { 0 };
+    }
+}
+
+/// Retention deletes these as soon as they are uploaded.
+fn add_pending_uploads(held: &mut HeldLog, shard: &Shard, partition: &Partition) {
+    let inherited_end = held_end(shard, partition).unwrap_or_default();
+    for PendingUpload { offsets, bytes, is_expired } in partition.with_log(|log| log.pending_uploads(shard.now().wall))
+    {
+        let is_expired = is_expired && offsets.start <= held.next_start;
+        held.bytes += if is_expired || offsets.start < inherited_end { bytes } else { 0 };
+        if is_expired {
+            (held.expired_bytes, held.next_start) = (held.expired_bytes + bytes, held.next_start.max(offsets.end));
+        }
     }
 }

@@ -4,6 +4,7 @@ use super::delete::Purges;
 use super::metadata::Metadata;
 use super::scan::{Scanned, scan_core};
 use super::{metadata_topic, on_owner};
+use crate::shard::maintenance::recovery_hold::is_short_of_room;
 use crate::shard::replicas::WarningKind;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::TopicPartition;
@@ -11,6 +12,7 @@ use corelog_base::local::join_all;
 use corelog_base::topic::REMOTE_LOG_METADATA_TOPIC;
 use corelog_base::{Instant, Offset, TopicIdPartition, Uuid};
 use corelog_config::RemoteLogConfig;
+use corelog_metadata::recovery;
 use corelog_ring::runtime;
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
@@ -18,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::ready;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The first pause while the metadata topic cannot be read. It doubles up to the maximum or the task interval.
@@ -45,6 +48,8 @@ enum Work {
     /// Looks in the store for records that no known segment has.
     FillGap,
     Compare,
+    /// Looks whether the store has all segments that a recovery knows of.
+    FindMissing,
 }
 
 type Job = (TopicIdPartition, Work);
@@ -80,6 +85,10 @@ pub(super) struct Manager {
     failures: RefCell<BTreeMap<Job, Failure>>,
     /// In a row, of any partitions. A log that cannot be read does not count: it would hold up the others.
     pub failed_copies: Cell<usize>,
+    /// As of the last upload.
+    pub is_store_full: Cell<bool>,
+    /// The recovered partitions of which the store has all known segments.
+    complete: RefCell<BTreeSet<TopicIdPartition>>,
 }
 
 /// Does nothing on a node without tiered storage.
@@ -103,6 +112,8 @@ pub fn start_manager(shard: &Rc<Shard>) {
         active,
         failures,
         failed_copies,
+        is_store_full: Cell::new(false),
+        complete: RefCell::default(),
     });
     spawn_until_stop(shard, manager.run());
 }
@@ -141,6 +152,10 @@ impl Manager {
 
     /// Submits the jobs that are due, and returns what the cores have found.
     async fn scan(self: &Rc<Self>, is_caught_up: bool) -> Scanned {
+        let Metadata { shard, logs } = &self.metadata;
+        let is_held = shard.with_image(recovery::is_held);
+        let must_make_room = is_held && self.is_store_full.get() && is_short_of_room(shard).await;
+        logs.must_make_room.store(must_make_room, Ordering::Relaxed);
         let scanned = self.scan_cores().await;
         let mut due: BTreeSet<_> = scanned.with_uploads.iter().map(|id| (*id, Work::Copy)).collect();
         due.extend(scanned.with_deletions.iter().map(|id| (*id, Work::Expire)));
@@ -150,6 +165,10 @@ impl Manager {
         due.extend(purges.filter(|id| !self.active.borrow().contains(&(*id, Work::Copy))).map(|id| (id, Work::Purge)));
         due.extend(scanned.with_unverified.iter().map(|id| (*id, Work::Verify)));
         due.extend(scanned.uncompared.iter().map(|id| (*id, Work::Compare)));
+        self.complete.borrow_mut().retain(|_| is_held);
+        let is_unchecked =
+            |job: &Job| is_held && !self.complete.borrow().contains(&job.0) || self.failures.borrow().contains_key(job);
+        due.extend(scanned.inherited.iter().map(|id| (*id, Work::FindMissing)).filter(is_unchecked));
         if self.metadata.logs.ownership.is_read_only() {
             due.clear();
         }
@@ -232,7 +251,7 @@ impl Manager {
         match work {
             Work::Copy => (&self.copies, limits.copies_max),
             Work::Expire | Work::Purge => (&self.deletions, limits.deletions_max),
-            Work::Verify | Work::FillGap | Work::Compare => (&self.reads, READS_MAX),
+            Work::Verify | Work::FillGap | Work::Compare | Work::FindMissing => (&self.reads, READS_MAX),
         }
     }
 
@@ -259,6 +278,9 @@ impl Manager {
                 Work::Purge => self.purge(id).await,
                 Work::Verify => self.metadata.verify(id, None).await,
                 Work::Compare => self.metadata.compare_late(id).await.map(|()| false),
+                Work::FindMissing => {
+                    self.metadata.find_missing(id).await.map(|()| self.complete.borrow_mut().insert(id)).map(|_| false)
+                }
                 Work::FillGap => self.fill_gap(id).await.map(|()| false),
             };
             // A partition with more to do queues behind the others.
@@ -305,6 +327,7 @@ impl Manager {
             Work::Expire | Work::Purge => "delete remote segments",
             Work::Verify => "read back, and so not delete, the uploaded segments",
             Work::Compare => "expire remote segments",
+            Work::FindMissing => "find all recovered records",
             Work::FillGap => "look in the store for the missing segments",
         };
         let message = format!("cannot {action} of {name}: {error}");

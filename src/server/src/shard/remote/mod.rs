@@ -12,6 +12,7 @@ mod hold;
 mod manager;
 mod metadata;
 mod metadata_topic;
+mod missing;
 mod offsets;
 mod ownership;
 mod quota;
@@ -49,7 +50,7 @@ use corelog_remote_storage::{RemoteStorage, StorageConfig, StorageError};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// What the cores of a broker with tiered storage share. Only work on tiered partitions takes its locks.
@@ -62,6 +63,8 @@ pub struct RemoteLogs {
     unreadable: unreadable::UnreadableSegments,
     gaps: unreadable::ConfirmedGaps,
     snapshot_check: snapshot_check::SnapshotCheck,
+    /// The store is full and a disk is filling, so a recovery holds no remote segment.
+    must_make_room: AtomicBool,
     copy_quota: quota::Quota,
     fetch_quota: quota::Quota,
     /// Of remote records that are being read or sent.
@@ -120,6 +123,7 @@ pub async fn open_store(shard: &Shard) -> Result<(), ConfigError> {
         unreadable,
         gaps,
         snapshot_check,
+        must_make_room: AtomicBool::new(false),
         copy_quota,
         fetch_quota,
         read_bytes,

@@ -1,11 +1,11 @@
 //! The periodic scan of one core's tiered logs: it applies retention, and finds segments to upload and to delete.
 
-use super::hold::with_deletable;
+use super::hold::{must_make_room, with_deletable};
 use super::verify::unverified;
 use super::{RemoteLogs, RemoteSizes, may_lack_records};
 use crate::partition::Partition;
 use crate::shard::Shard;
-use crate::shard::maintenance::recovery_hold::held_end;
+use crate::shard::maintenance::recovery_hold::{held_end, report_deletion};
 use corelog_base::{Offset, TimestampMs, TopicIdPartition, Uuid};
 use corelog_log::Log;
 use corelog_log::tiered::TieredOffsets;
@@ -32,6 +32,8 @@ pub(super) struct Scanned {
     pub with_deletions: Vec<TopicIdPartition>,
     pub with_unverified: Vec<TopicIdPartition>,
     pub uncompared: Vec<TopicIdPartition>,
+    /// They have remote records from before a recovery.
+    pub inherited: Vec<TopicIdPartition>,
     /// Each with its first offsets that neither tier is known to have.
     pub gaps: Vec<(TopicIdPartition, Range<Offset>)>,
     /// The tiered replicas that lead, or have matched a leader's log.
@@ -47,6 +49,7 @@ impl Scanned {
         self.with_deletions.extend(other.with_deletions);
         self.with_unverified.extend(other.with_unverified);
         self.uncompared.extend(other.uncompared);
+        self.inherited.extend(other.inherited);
         self.gaps.extend(other.gaps);
         self.settled += other.settled;
         self.gap = self.gap.take().or(other.gap);
@@ -134,6 +137,7 @@ impl Scan {
         }
         self.found.with_uploads.extend((has_upload && !is_delayed).then_some(partition.id));
         self.found.uncompared.extend(partition.is_uncompared().then_some(partition.id));
+        self.found.inherited.extend(partition.inherited_end().filter(|_| sizes.segments > 0).map(|_| partition.id));
         self.found.with_deletions.extend((sizes.delete_lag_segments > 0).then_some(partition.id));
         sizes
     }
@@ -206,8 +210,9 @@ fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &Part
     };
     let may_be_recovered = partition.is_uncompared() || super::snapshot_check::is_pending(shard);
     let is_foreign = shard.shared.remote_logs.get().is_some_and(|logs| logs.ownership.is_owned_elsewhere());
+    let is_held = held_end(shard, partition).is_some();
     let retained =
-        if held_end(shard, partition).is_some() || may_be_recovered || is_foreign { existing } else { retained };
+        if is_held && !must_make_room(shard) || may_be_recovered || is_foreign { existing } else { retained };
     if (existing > start && may_lack_records(shard, partition.id)) || !partition.raise_start_offset(retained) {
         return;
     }
@@ -219,6 +224,9 @@ fn raise_log_start(shard: &Rc<Shard>, partition: &Rc<Partition>, segments: &Part
         );
     }
     if retained > existing {
+        if is_held {
+            report_deletion(shard, partition);
+        }
         tracing::info!(
             topic = %name.topic, partition = %name,
             "remote segments have expired; the log start offset is now {}", partition.start_offset()
