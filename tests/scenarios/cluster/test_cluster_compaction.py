@@ -124,6 +124,19 @@ def test_a_deleted_key_stays_deleted_and_an_absent_broker_does_not_hold_up_compa
     compact_until(cluster, topic, lambda: not any(values(cluster[id], topic, "gone") for id in (1, 2, 3)))
 
 
+def test_held_tombstones_push_no_live_key_out_and_go_from_an_idle_log(cluster):
+    cluster.create_topic("sized", [[1, 3]], **{**EAGER, "cleanup_policy": "compact,delete"}, retention_ms=-1, retention_bytes=40_000)
+    write(cluster, "sized", kept="old")
+    cluster[3].stop()
+    for round in range(8):
+        write(cluster, "sized", **{f"gone {round} {n:0>90}": None for n in range(100)})
+        compact_until_expired(cluster, "sized", [1])
+    assert len(values(cluster[1], "sized", "gone")) == 800 and values(cluster[1], "sized", "kept") == [b"old"]
+    cluster.start().wait_for_isr("sized")
+    wait_for(lambda: not values(cluster[1], "sized", "gone"), "the tombstones go without a write", 30)
+    assert values(cluster[1], "sized", "kept") == [b"old"]
+
+
 def test_transactions_that_ended_while_a_replica_was_away_end_there_too(cluster):
     cluster.ask(10, 3, Key="any", KeyType=1)
     cluster.wait_for_isr(TRANSACTIONS)

@@ -1,5 +1,6 @@
 """A single node with missing or damaged files keeps what it can, goes on with its other work, and says what is wrong."""
 
+import contextlib
 import os
 import shutil
 
@@ -404,6 +405,21 @@ def test_a_segment_that_is_put_back_without_its_indexes_serves_no_aborted_record
     broker.stop()
     shutil.move(tmp_path / segment.name, segment)
     assert offsets(broker.start(), "t") == [0, 1, 4, 5]
+
+
+def test_a_segment_that_is_being_copied_over_itself_is_not_replaced(make_broker):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    segment = with_segments(node, "t")[1]
+    content, before = segment.read_bytes(), offsets(broker, "t")
+    broker.restart()
+    with segment.open("wb", buffering=0) as file:
+        file.write(content[:1000])
+        for at in range(1000, 1100):
+            with contextlib.suppress(OSError, EOFError):
+                node.ask(1, 12, Topics=[{"Topic": "t", "Partitions": [{"Partition": 0, "FetchOffset": 1, "PartitionMaxBytes": 1 << 20}]}])
+            file.write(content[at : at + 1])
+        file.write(content[1100:])
+    assert segment.read_bytes() == content and offsets(broker, "t") == before and not warnings(broker)
 
 
 def test_compaction_merges_no_segments_across_one_that_may_be_put_back(make_broker):

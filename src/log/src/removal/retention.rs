@@ -198,11 +198,12 @@ impl Log {
 
     /// How many may go when `gone` go already.
     fn expired_after(&self, gone: usize, why: Breach, high_watermark: Offset, now: Now) -> usize {
-        let config = &self.config;
         let sizes = |range| self.segments.range(range).map(|s| u64::from(s.written.size)).sum::<u64>();
         let mut excess = match why {
-            Breach::Size if !config.delete || config.retention_bytes < 0 => return gone,
-            Breach::Size => sizes(gone..self.segments.len()).saturating_sub(config.retention_bytes.unsigned_abs()),
+            Breach::Size => match self.size_max() {
+                Some(max) => sizes(gone..self.segments.len()).saturating_sub(max),
+                None => return gone,
+            },
             Breach::StartOffset | Breach::Time => 0,
         };
         let last = self.segments.len() - 1;
@@ -227,6 +228,19 @@ impl Log {
             count = at + 1;
         }
         count
+    }
+
+    /// `retention.bytes` where it acts. Bytes that Kafka would have compacted away must not push live keys out: a repair pauses
+    /// compaction, and held bytes also delay the next round.
+    fn size_max(&self) -> Option<u64> {
+        const CLEAN_PART_MIN: f64 = 0.1;
+        let config = &self.config;
+        let max = u64::try_from(config.retention_bytes).ok().filter(|_| config.delete)?;
+        if !config.compact {
+            return Some(max);
+        }
+        let extra = self.gaps().held_bytes as f64 / (1.0 - config.min_cleanable_dirty_ratio).max(CLEAN_PART_MIN);
+        (!self.is_damaged()).then(|| max.saturating_add(extra as u64))
     }
 
     /// `retention.ms` where it acts.

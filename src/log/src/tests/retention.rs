@@ -119,6 +119,25 @@ fn by_size_go_the_segments_without_which_the_log_is_still_as_large_as_the_limit(
 }
 
 #[test]
+fn held_bytes_and_a_repair_do_not_push_the_keys_of_a_compacted_log_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = log_of(dir.path(), &config(), &[0, 0, 0, 0]);
+    let size = log.size_bytes() / 4;
+    let limited =
+        LogConfig { retention_ms: -1, retention_bytes: size as i64, min_cleanable_dirty_ratio: 0.5, ..config() };
+    for (compact, held_bytes, is_damaged, goes) in
+        [(true, 0, false, 3), (true, size, false, 1), (true, 0, true, 0), (false, size, true, 3)]
+    {
+        log.set_config(LogConfig { compact, ..limited.clone() });
+        let mut gaps = log.begin_gaps_update().unwrap();
+        gaps.held_bytes = held_bytes;
+        log.end_gaps_update(Some(gaps));
+        log.set_damaged(is_damaged);
+        assert_eq!(judge(&mut log, at(0)).map_or(0, |it| it.segments), goes);
+    }
+}
+
+#[test]
 fn what_the_start_offset_has_passed_goes_under_any_policy() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = log_of(dir.path(), &LogConfig { delete: false, compact: true, ..config() }, &[0, 0, 0]);

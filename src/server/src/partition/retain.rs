@@ -73,6 +73,15 @@ impl Partition {
         if state.log.is_offline() { None } else { state.log.expired(state.high_watermark, now) }
     }
 
+    /// A warning if a segment that was closed minutes ago is still not committed. Retention and compaction stop before it.
+    pub fn stalled_high_watermark(&self, now: Now) -> Option<String> {
+        const PATIENCE_MS: i64 = 300_000;
+        let offset = self.high_watermark();
+        let closed_at = self.with_log(|log| log.closed_at(offset).filter(|_| offset < log.end_offset()))?;
+        (self.leads().is_some() && now.wall.0.saturating_sub(closed_at.0) > PATIENCE_MS)
+            .then(|| format!("the high watermark stays at offset {offset}; compare the ISR with min.insync.replicas"))
+    }
+
     /// Whether more segments could go if the whole log were committed.
     pub fn has_expired_above_high_watermark(&self, now: Now) -> bool {
         let state = self.state.borrow();

@@ -7,7 +7,7 @@
 
 use super::flush::flush_for_compaction;
 use super::retention::{delete_old_of, ids_where};
-use super::tombstones::{must_hold, plan_hold};
+use super::tombstones::{holds_much, is_hold_over, must_hold, plan_hold};
 use crate::partition::{Partition, Verdict};
 use crate::shard::failure::disk_failed;
 use crate::shard::hung_disks::unless_hung;
@@ -220,7 +220,11 @@ async fn survey(shard: Rc<Shard>) -> Survey {
             survey.look_again = Some(now.wall);
             true
         } else {
-            match cleanable_range(&shard.shared, &partition).await {
+            if holds_much(&partition) {
+                // Nothing tells when the hold is over.
+                survey.look_again = Some(now.wall);
+            }
+            match cleanable_range(&shard, &partition).await {
                 Ok(None) => false,
                 Ok(Some(range)) => {
                     let cause = lasting_obstacle(&shard, &partition, &range);
@@ -253,6 +257,9 @@ fn lasting_obstacle(shard: &Shard, partition: &Partition, range: &Cleanable) -> 
     if let Some(time) = range.future_timestamp {
         return Some(format!("min.compaction.lag.ms waits for a record with the future timestamp {}", time.utc()));
     }
+    if let Some(cause) = partition.stalled_high_watermark(shard.now()) {
+        return Some(cause);
+    }
     let timeout_ms = i64::from(shard.shared.config.transactions.max_timeout_ms) + LATE_TRANSACTION_MS;
     let stable = Some(partition.last_stable_offset()).filter(|it| *it < partition.high_watermark())?;
     let open_since = partition.with_log(|log| log.closed_at(stable))?;
@@ -261,14 +268,16 @@ fn lasting_obstacle(shard: &Shard, partition: &Partition, range: &Cleanable) -> 
 }
 
 /// What may be cleaned of a log; `None` where it is not compacted or has no closed segments that are dirty.
-async fn cleanable_range(shared: &SharedServices, partition: &Partition) -> io::Result<Option<Cleanable>> {
+async fn cleanable_range(shard: &Shard, partition: &Partition) -> io::Result<Option<Cleanable>> {
     let wanted = partition.with_log(|log| {
         // Compaction would make a hole look like its own work, and the repair would leave it.
         (log.config().compact && log.segment_count() > 1 && !log.is_offline() && !log.is_damaged())
             .then(|| (log.config().clone(), log.shared_dir()))
     });
     let Some((config, dir)) = wanted else { return Ok(None) };
-    let cleaned = shared.log_dirs.dir_of(&dir).and_then(|d| d.cleaned(&partition.name));
+    // An idle log would never be due again, so all of it counts as dirty.
+    let is_hold_over = is_hold_over(shard, partition).await?;
+    let cleaned = shard.shared.log_dirs.dir_of(&dir).and_then(|d| d.cleaned(&partition.name)).filter(|_| !is_hold_over);
     let state = partition.cleaner_state(cleaned);
     if state.cleaned.is_some_and(|at| at >= state.active_base && at <= state.end) {
         return Ok(None);
@@ -340,7 +349,7 @@ async fn clean(shard: Rc<Shard>, id: TopicIdPartition) -> bool {
 
 /// `None` where the log is not due.
 async fn plan_round(shard: &Shard, partition: &Partition) -> Result<Option<RoundPlan>, CleanError> {
-    let Some(range) = cleanable_range(&shard.shared, partition).await.map_err(CleanError::Read)? else {
+    let Some(range) = cleanable_range(shard, partition).await.map_err(CleanError::Read)? else {
         return Ok(None);
     };
     let config = shard.live().cleaner.clone();
@@ -416,6 +425,7 @@ async fn run_round(shard: &Rc<Shard>, id: TopicIdPartition, lease: &Lease) -> Re
     if let Some(partition) = shard.partition(&id) {
         let update = partition.update_gaps(|gaps| {
             (gaps.segments, gaps.unconfirmed_from) = (segments_before(&partition, gaps.compacted_before), None);
+            gaps.held_bytes = round.stats().held_bytes;
         });
         update.await.map_err(CleanError::Write)?;
     }
@@ -447,7 +457,8 @@ async fn swap(partition: &Rc<Partition>, replacement: Replacement, end: Offset, 
     let place = |base: Offset| replacement.old.binary_search_by_key(&base, |it| it.base).ok();
     let update = partition.update_gaps(|gaps| {
         gaps.note_compaction(end, stats.tombstones_removed_before);
-        gaps.held_bytes = stats.held_bytes;
+        // The rest of the log still has those of the last round.
+        gaps.held_bytes = gaps.held_bytes.max(stats.held_bytes);
         gaps.segments = segments_before(partition, gaps.compacted_before);
         // A crash leaves the old segments or the new one, so its size is listed only after the round.
         gaps.segments.retain(|(base, _)| place(*base).is_none_or(|at| at == 0));

@@ -166,7 +166,9 @@ async fn delete_old_segments(shard: &Rc<Shard>, partition: &Rc<Partition>, check
     warn_of_future_timestamp(partition);
     let future = partition.with_log(|log| log.held_up_until(shard.now()));
     let future = future.map(|time| format!("the oldest segment has a record with the future timestamp {}", time.utc()));
-    match looked.err().map(|error| format!("cannot read the age of a segment: {error}")).or(future) {
+    let now = shard.now();
+    let stalled = partition.stalled_high_watermark(now).filter(|_| partition.has_expired_above_high_watermark(now));
+    match looked.err().map(|error| format!("cannot read the age of a segment: {error}")).or(future).or(stalled) {
         Some(cause) => shard.shared.log_warnings.set(WarningKind::Retention, partition.id, &partition.name, cause),
         None => shard.shared.log_warnings.clear(WarningKind::Retention, &partition.id),
     };

@@ -4,6 +4,7 @@
 
 use crate::partition::Partition;
 use crate::shard::cluster::membership::has_session_expired;
+use crate::shard::hung_disks::unless_hung;
 use crate::shard::replicas::WarningKind;
 use crate::shard::{CONTROLLER, Shard, SharedServices};
 use corelog_base::{BrokerId, TopicIdPartition};
@@ -77,9 +78,37 @@ pub(super) async fn plan_hold(
     disk.run(budget).await.map(|bytes| Some(TombstoneHold { ms, bytes }))
 }
 
+/// Whether the held bytes alone would make the log due for compaction, if they were dirty.
+pub(super) fn holds_much(partition: &Partition) -> bool {
+    partition.with_log(|log| {
+        let held = log.gaps().held_bytes;
+        held > 0 && held as f64 > log.size_bytes() as f64 * log.config().min_cleanable_dirty_ratio
+    })
+}
+
+/// Whether a round would free much: no replica needs the held bytes, or they take twice their part of the disk.
+pub(super) async fn is_hold_over(shard: &Shard, partition: &Partition) -> io::Result<bool> {
+    if !holds_much(partition) {
+        return Ok(false);
+    }
+    let (dir, held, health) = partition.with_log(|log| (log.shared_dir(), log.gaps().held_bytes, log.health().clone()));
+    let hold =
+        unless_hung(&health, Box::pin(plan_hold(shard, &partition.id, dir))).await.ok_or(io::ErrorKind::TimedOut)??;
+    Ok(hold.is_none_or(|hold| held / 2 > hold.bytes))
+}
+
 pub(in crate::shard) fn compaction_of(shared: &SharedServices, partition: &Partition) -> Compaction {
     let cleaned = || shared.log_dirs.of_partition(&partition.name)?.cleaned(&partition.name);
     partition.with_log(|log| log.gaps().compaction((log.gaps().compacted_before.0 > 0).then(cleaned).flatten()))
+}
+
+/// After an unclean election. If that has reopened a compacted transaction, the values that it superseded are gone.
+pub(in crate::shard) async fn check_lost_marker(shard: &Shard, partition: &Partition) {
+    if partition.with_log(|log| log.producers().first_open().is_some_and(|first| first < log.gaps().compacted_before)) {
+        // On a full disk the replica must go on.
+        drop(partition.update_gaps(|gaps| gaps.may_differ = true).await);
+        report_difference(shard, partition);
+    }
 }
 
 /// Tells the operator and the controller whether the log may differ from the other replicas.

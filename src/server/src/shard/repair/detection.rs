@@ -1,7 +1,7 @@
 //! From errors of a member's logs to the faults of its replicas.
 
 use super::faults::{announce, clear_fault, set_fault};
-use super::holes::only_replica::{rewrite, rewrite_incomplete};
+use super::holes::only_replica::{is_being_copied, rewrite, rewrite_incomplete};
 use super::steps::take_offline;
 use crate::partition::{Gaps, Partition, Verdict};
 use crate::shard::failure::{dir_failed, dir_of};
@@ -216,6 +216,9 @@ async fn verify(shard: &Rc<Shard>, id: TopicIdPartition, Range { start: offset, 
         Verdict::Intact(next) => return partition.suspect(next..end),
         Verdict::Compacted => return partition.set_gaps(Gaps::Accepted),
         Verdict::Gap(next) => (Some(next), format!("the records from offset {offset} to {next} are missing")),
+        Verdict::Unreadable(_) if is_only_replica(shard, &id) && is_being_copied(shard, &partition, offset).await => {
+            return partition.suspect(offset..end);
+        }
         // No repair will come, and readers could never reach the later records.
         Verdict::Unreadable(_)
             if is_only_replica(shard, &id) && rewrite_incomplete(shard, &partition, offset).await =>

@@ -25,6 +25,7 @@ pub use follower_session::FollowerSession;
 pub use remote_resume::until_leaders_resumed;
 
 use super::maintenance::housekeeping::set_checkpoint;
+use super::maintenance::tombstones::check_lost_marker;
 use super::{CONTROLLER, Shard};
 use crate::partition::{Partition, ScanTrigger, SuspectLogs};
 use alter_partition::send_isr_changes;
@@ -136,6 +137,12 @@ impl Replication {
         let (name, end) = (&partition.name, partition.end_offset());
         if unclean {
             self.stats.unclean_elections.update(|n| n + 1);
+            let id = partition.id;
+            shard.post(shard.index, move |shard| {
+                if let (shard, Some(partition)) = (shard.clone(), shard.partition(&id)) {
+                    runtime::spawn(async move { check_lost_marker(&shard, &partition).await }).detach();
+                }
+            });
             tracing::warn!(
                 topic = %name.topic, partition = %name,
                 "became leader in epoch {epoch} by an unclean election; any records from offset {end} on are lost"

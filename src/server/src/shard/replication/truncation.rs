@@ -5,7 +5,7 @@ use crate::shard::Shard;
 use crate::shard::failure::disk_failed;
 use crate::shard::maintenance::housekeeping::{set_checkpoint, write_checkpoints};
 use crate::shard::maintenance::stray_logs;
-use crate::shard::maintenance::tombstones::report_difference;
+use crate::shard::maintenance::tombstones::{check_lost_marker, report_difference};
 use crate::shard::replicas::Job;
 use bytes::Bytes;
 use corelog_log::Truncation;
@@ -100,6 +100,7 @@ async fn truncate(
         let end = partition.end_offset();
         // On a full disk the replica must go on.
         drop(partition.update_gaps(|gaps| gaps.truncate(end)).await);
+        check_lost_marker(shard, partition).await;
     }
     Ok(())
 }

@@ -14,6 +14,16 @@ const PUT_BACK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// An active segment has to roll first. Giving up at once would report a bad index as lost records.
 const ROLL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const ROLL_CHECKS_MAX: u32 = 10;
+const COPY_PAUSE_MAX_MS: u64 = 5000;
+
+/// Whether the closed segment with `offset` is short and has just been written to. A rewrite would take the file from under `cp`.
+pub async fn is_being_copied(shard: &Shard, partition: &Partition, offset: Offset) -> bool {
+    let (known, is_closed) = partition.with_log(|log| (log.repair_segment(offset).known, offset < log.active_base()));
+    let file = partition.file_of(offset);
+    let found = partition.disk().run_read(move || fs::len(&file).ok().zip(fs::mtime_ms(&file).ok())).await;
+    let is_recent = |mtime_ms: i64| shard.now().wall.0.abs_diff(mtime_ms) < COPY_PAUSE_MAX_MS;
+    is_closed && found.is_some_and(|(len, mtime_ms)| len < u64::from(known.size) && is_recent(mtime_ms))
+}
 
 /// Writes the segments from `offset` on again whose files are missing or short. A read also needs the
 /// transaction indexes of later segments. True if there were any, and that is done.
