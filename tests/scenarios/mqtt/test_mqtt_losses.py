@@ -414,9 +414,9 @@ def test_a_topic_with_too_many_levels_does_not_close_a_bridge(node):
 def test_another_message_under_an_unreleased_packet_id_is_no_duplicate(node):
     with Client(node) as watcher:
         watcher.subscribe("meter")
-        for payload in (b"first", b"first", b"second", b"second"):
+        for payload, dup in [(b"first", False), (b"first", False), (b"encoded again", True), (b"second", False), (b"second", True)]:
             with Client(node, "meter", expiry=600) as meter:
-                meter.send(meter.publish_packet("meter", payload, 2, packet_id=1))
+                meter.send(meter.publish_packet("meter", payload, 2, packet_id=1, dup=dup))
                 meter.expect(PUBREC)
                 meter.disconnect()
         watcher.publish("meter", b"end")

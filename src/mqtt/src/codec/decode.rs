@@ -106,7 +106,17 @@ fn will(reader: &mut Reader<'_>, version: Version, qos: Qos, retain: bool) -> Re
 
 pub(crate) fn empty_publish(qos: Qos, retain: bool) -> Publish {
     let (topic, payload, properties) = Default::default();
-    Publish { topic, payload, qos, retain, packet_id: 0, alias: None, expiry_seconds: None, properties }
+    Publish {
+        topic,
+        payload,
+        qos,
+        retain,
+        packet_id: 0,
+        is_duplicate: false,
+        alias: None,
+        expiry_seconds: None,
+        properties,
+    }
 }
 
 /// Returns the Will Delay Interval.
@@ -166,7 +176,7 @@ fn publish(frame: &Frame, version: Version) -> Result<Publish, ProtocolError> {
     let mut publish = empty_publish(Qos::from_number(flags >> 1 & 3)?, flags & 1 == 1);
     publish.topic = reader.text()?.into();
     if publish.qos != Qos::AtMostOnce {
-        publish.packet_id = reader.packet_id()?;
+        (publish.packet_id, publish.is_duplicate) = (reader.packet_id()?, flags & 8 != 0);
     } else if flags & 8 != 0 {
         return Err(ProtocolError::malformed("DUP with QoS 0"));
     }

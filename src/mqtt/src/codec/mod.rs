@@ -165,6 +165,8 @@ pub struct Publish {
     pub retain: bool,
     /// 0 for QoS 0.
     pub packet_id: u16,
+    /// The flag DUP.
+    pub is_duplicate: bool,
     pub alias: Option<u16>,
     pub expiry_seconds: Option<u32>,
     /// The encoded properties that subscribers get unchanged.

@@ -4,6 +4,7 @@ use super::{Connection, End};
 use crate::buffers::{Budget, Charge};
 use crate::codec::{AckKind, ProtocolError, Publish, Reason, Version, encode};
 use crate::log::{AppendError, Receipt};
+use crate::message::fingerprint;
 use crate::sessions::Intent;
 use crate::stats::DropReason;
 use std::collections::{BTreeMap, VecDeque};
@@ -82,10 +83,15 @@ impl Inbound {
         self.pending.has_room(PENDING_BYTES_MAX) && self.ready.len() < READY_BYTES_MAX
     }
 
-    /// Another message under an unreleased id is no duplicate: the session's last save, or the client's state, was lost.
-    pub fn forget_if_different(&mut self, packet_id: u16, fingerprint: u32) {
-        if self.fingerprints.insert(packet_id, fingerprint).is_some_and(|known| known != fingerprint) {
-            self.received.remove(&packet_id);
+    /// Another message without DUP under an unreleased id is new: the session's last save, or the client's state, was lost.
+    /// Neither sign is enough alone. Some clients leave DUP out, and some encode a message again.
+    pub fn forget_if_different(&mut self, publish: &Publish) {
+        let (id, fingerprint) = (publish.packet_id, fingerprint(&publish.topic, &publish.payload));
+        if publish.is_duplicate && self.received.contains_key(&id) {
+            return;
+        }
+        if self.fingerprints.insert(id, fingerprint).is_some_and(|known| known != fingerprint) {
+            self.received.remove(&id);
         }
     }
 

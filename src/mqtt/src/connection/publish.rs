@@ -12,7 +12,7 @@ use crate::buffers::Charge;
 use crate::codec::{AckKind, ProtocolError, Publish, Qos, Reason, Version};
 use crate::context::{Context, OPERATION_TIMEOUT, Unavailable, back_off};
 use crate::log::{self, AppendError, Position};
-use crate::message::{Message, Publisher, SEQUENCE, fingerprint, header};
+use crate::message::{Message, Publisher, SEQUENCE, header};
 use crate::publishing::Author;
 use crate::sessions::{Intent, SAVED_MESSAGES_GUARANTEED};
 use crate::stats::DropReason;
@@ -71,7 +71,7 @@ impl Connection {
         let kind = if is_exactly_once { AckKind::PubRec } else { AckKind::PubAck };
         let ack = (publish.qos != Qos::AtMostOnce).then_some((kind, packet_id));
         if is_exactly_once && self.session.is_persistent() && !batch.exactly_once.contains(&packet_id) {
-            inbound.forget_if_different(packet_id, fingerprint(&publish.topic, &publish.payload));
+            inbound.forget_if_different(&publish);
         }
         let known = inbound.received.get(&packet_id).copied().filter(|_| is_exactly_once);
         let message = if known == Some(None) || is_exactly_once && batch.exactly_once.contains(&packet_id) {

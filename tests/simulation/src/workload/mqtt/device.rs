@@ -138,7 +138,7 @@ impl Device {
             match message {
                 Some(it) => {
                     connection
-                        .publish(&Message { payload: Payload { connection: attempt, ..it.payload }, ..it }, id)
+                        .publish(&Message { payload: Payload { connection: attempt, ..it.payload }, ..it }, id, true)
                         .await?
                 }
                 None => connection.acknowledge(PUBREL, id).await?,
@@ -157,7 +157,7 @@ impl Device {
         let message = Message { retain: topic.starts_with("status/"), topic, payload, qos };
         let id = (1..u16::MAX).find(|id| self.state.borrow().in_flight.iter().all(|(it, _)| it != id))?;
         self.state.borrow_mut().in_flight.extend((qos > 0).then(|| (id, Some(message.clone()))));
-        connection.publish(&message, id).await
+        connection.publish(&message, id, false).await
     }
 
     async fn handle(&self, connection: &Connection, frame: Frame) -> Option<()> {

@@ -87,10 +87,10 @@ impl Connection {
         self.send(SUBSCRIBE, &[&[0xff; 2], &string(filter), &[qos]]).await
     }
 
-    pub async fn publish(&self, message: &Message, id: u16) -> Option<()> {
+    pub async fn publish(&self, message: &Message, id: u16, is_duplicate: bool) -> Option<()> {
         let id = if message.qos > 0 { &id.to_be_bytes()[..] } else { &[] };
         self.send(
-            PUBLISH | message.qos << 1 | u8::from(message.retain),
+            PUBLISH | u8::from(is_duplicate) << 3 | message.qos << 1 | u8::from(message.retain),
             &[&string(&message.topic), id, &message.payload.encode()],
         )
         .await
