@@ -58,8 +58,7 @@ pub struct GapHistory {
     pub may_differ: bool,
     /// Implies `may_differ`: transactions were replayed without the batches of a hole, so the indexes may be wrong for those.
     pub has_doubtful_aborts: bool,
-    /// Of the expired tombstones and markers that the last compaction kept for an absent replica, or of what a repair has kept
-    /// from compaction since.
+    /// Of the expired tombstones and markers that the last compaction kept for an absent replica.
     pub held_bytes: u64,
     /// The base offsets and sizes of the segments before `compacted_before`, as the last compaction left them or as they were copied.
     /// A size is `None` if it may have changed since.

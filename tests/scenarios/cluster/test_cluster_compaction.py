@@ -137,6 +137,19 @@ def test_held_tombstones_push_no_live_key_out_and_go_from_an_idle_log(cluster):
     assert values(cluster[1], "sized", "kept") == [b"old"]
 
 
+def test_retention_by_size_waits_for_the_compaction_that_is_due(make_cluster):
+    retention = {"log_initial_task_delay_ms": 0, "log_retention_check_interval_ms": 20, "log_cleaner_io_max_bytes_per_second": 200_000}
+    cluster = make_cluster(CORELOG, controllers=[CORELOG], **PROPERTIES, **retention).start()
+    for topic in ("busy", "sized"):
+        cluster.create_topic(topic, [[1]], **{**EAGER, "cleanup_policy": "delete"}, retention_ms=-1)
+        write(cluster, topic, kept="old")
+        wait_for(lambda: write(cluster, topic, churn="x" * 20_000) or len(list(cluster[1].data.glob(f"{topic}-0/*.log"))) > 10, "segments")
+    configure(cluster, TOPIC, "busy", cleanup_policy="compact")
+    configure(cluster, TOPIC, "sized", cleanup_policy="compact,delete", retention_bytes=150_000)
+    wait_for(lambda: len(values(cluster[1], "sized", "churn")) < 8, "the log shrinks", 60)
+    assert values(cluster[1], "sized", "kept") == [b"old"]
+
+
 def test_transactions_that_ended_while_a_replica_was_away_end_there_too(cluster):
     cluster.ask(10, 3, Key="any", KeyType=1)
     cluster.wait_for_isr(TRANSACTIONS)

@@ -154,7 +154,8 @@ pub async fn inject(cluster: &Rc<Cluster>, situation: Situation, duration: Durat
         fault.await;
     }
     sim::set_hiccups(Hiccups::default());
-    if situation == Situation::Mqtt && !cluster.is_standalone() && one_in(2) {
+    // A throttled drain could not move all that is written meanwhile within its time.
+    if situation == Situation::Mqtt && !cluster.is_standalone() && !cluster.features.balancer && one_in(2) {
         cut_two_brokers_apart(cluster).await;
     }
 }

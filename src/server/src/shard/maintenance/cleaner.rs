@@ -5,9 +5,10 @@
 //! bounded steps on background threads, which give way to the cores. With nothing to clean the tasks sleep until a
 //! compacted log closes a segment, or a compaction lag is over: an idle broker has no timer for them.
 
+use super::cleanable::{cleanable_range, lasting_obstacle};
 use super::flush::flush_for_compaction;
 use super::retention::{delete_old_of, ids_where};
-use super::tombstones::{holds_much, is_hold_over, must_hold, plan_hold};
+use super::tombstones::{holds_much, must_hold, plan_hold};
 use crate::partition::{Partition, Verdict};
 use crate::shard::failure::disk_failed;
 use crate::shard::hung_disks::unless_hung;
@@ -16,14 +17,14 @@ use crate::shard::{CONTROLLER, Shard, ShardIndex, SharedServices, call_all};
 use corelog_base::local::Event;
 use corelog_base::{Instant, Offset, TimestampMs, TopicIdPartition, TopicPartition};
 use corelog_cluster::replication::ReplicaFault;
-use corelog_log::cleaner::range::{Cleanable, cleanable};
-use corelog_log::cleaner::{CleanError, FileTimes, Round, RoundPlan, RoundStats, RoundStep, Throttle};
+use corelog_log::cleaner::range::Cleanable;
+use corelog_log::cleaner::{CleanError, Round, RoundPlan, RoundStats, RoundStep, Throttle};
 use corelog_log::recovery::segment_ends::ExpectedEnd;
 use corelog_log::removal::deleted::remove_after;
 use corelog_log::removal::replace::Replacement;
 use corelog_ring::process::limits;
 use corelog_ring::runtime::Disk;
-use corelog_ring::{clock, errno, fs, runtime};
+use corelog_ring::{errno, fs, runtime};
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
@@ -40,8 +41,6 @@ const LOOK_AGAIN_MAX: Duration = Duration::from_secs(600);
 /// A round that found no space or descriptors is repeated after this time, or after `RETRY_FACTOR` times its duration.
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(5);
 const RETRY_FACTOR: u32 = 10;
-/// So long after `transaction.max.timeout.ms`, Apache Kafka counts an open transaction as late.
-const LATE_TRANSACTION_MS: i64 = 300_000;
 
 /// One core's part.
 #[derive(Default)]
@@ -250,52 +249,6 @@ async fn survey(shard: Rc<Shard>) -> Survey {
     }
     resolved.iter().for_each(|id| _ = warnings.clear(WarningKind::Compaction, id));
     survey
-}
-
-/// Why compaction ends where `range` does, if that will not pass by itself.
-fn lasting_obstacle(shard: &Shard, partition: &Partition, range: &Cleanable) -> Option<String> {
-    if let Some(time) = range.future_timestamp {
-        return Some(format!("min.compaction.lag.ms waits for a record with the future timestamp {}", time.utc()));
-    }
-    if let Some(cause) = partition.stalled_high_watermark(shard.now()) {
-        return Some(cause);
-    }
-    let timeout_ms = i64::from(shard.shared.config.transactions.max_timeout_ms) + LATE_TRANSACTION_MS;
-    let stable = Some(partition.last_stable_offset()).filter(|it| *it < partition.high_watermark())?;
-    let open_since = partition.with_log(|log| log.closed_at(stable))?;
-    (shard.now().wall.0.saturating_sub(open_since.0) > timeout_ms)
-        .then(|| format!("a transaction is still open at offset {stable}; see `corelog transactions find-hanging`"))
-}
-
-/// What may be cleaned of a log; `None` where it is not compacted or has no closed segments that are dirty.
-async fn cleanable_range(shard: &Shard, partition: &Partition) -> io::Result<Option<Cleanable>> {
-    let wanted = partition.with_log(|log| {
-        // Compaction would make a hole look like its own work, and the repair would leave it.
-        (log.config().compact && log.segment_count() > 1 && !log.is_offline() && !log.is_damaged())
-            .then(|| (log.config().clone(), log.shared_dir()))
-    });
-    let Some((config, dir)) = wanted else { return Ok(None) };
-    // An idle log would never be due again, so all of it counts as dirty.
-    let is_hold_over = is_hold_over(shard, partition).await?;
-    let cleaned = shard.shared.log_dirs.dir_of(&dir).and_then(|d| d.cleaned(&partition.name)).filter(|_| !is_hold_over);
-    let state = partition.cleaner_state(cleaned);
-    if state.cleaned.is_some_and(|at| at >= state.active_base && at <= state.end) {
-        return Ok(None);
-    }
-    let now = clock::now().wall;
-    let by_time = config.min_compaction_lag_ms > 0 || config.max_compaction_lag_ms < i64::MAX;
-    let mut found = if by_time {
-        let job = partition.disk().run(move || cleanable(&state, &config, &FileTimes(dir), now));
-        unless_hung(&partition.with_log(|log| log.health().clone()), job).await.ok_or(io::ErrorKind::TimedOut)??
-    } else {
-        cleanable(&state, &config, &FileTimes(dir), now)?
-    };
-    let blocked = partition.with_log(|log| found.end < log.active_base()) && found.look_again.is_none();
-    if blocked {
-        // An open transaction or a high watermark that lags: nothing tells when it is over.
-        found.look_again = Some(now);
-    }
-    Ok(Some(found))
 }
 
 fn is_on_hung_disk(partition: &Partition) -> bool {

@@ -1,6 +1,7 @@
 //! What a core does for its logs beside requests: writing, flushing, retention, compaction, checkpoints, open files.
 
 mod backup;
+mod cleanable;
 pub(super) mod cleaner;
 mod copied_segments;
 pub(super) mod disk_full;

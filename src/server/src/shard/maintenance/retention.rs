@@ -2,6 +2,7 @@
 //! `.deleted` at once and removed after `file.delete.delay.ms`. Nothing is read on the core, and no partition is held
 //! up while another waits for its disk.
 
+use super::cleanable::awaits_compaction;
 use super::disk_full::handle_disk_full;
 use super::flush::flush;
 use super::housekeeping::{set_checkpoint, write_checkpoints};
@@ -58,7 +59,18 @@ impl Passes {
     async fn run(self, shard: Rc<Shard>, dir: Option<usize>) {
         let take = || self.0.borrow_mut().get_mut(&dir).map(std::mem::take).filter(|ids| !ids.is_empty());
         while let Some(ids) = take() {
-            delete_old_of(&shard, Vec::from_iter(ids)).await;
+            let mut due = Vec::with_capacity(ids.len());
+            for (done, id) in (1..).zip(ids) {
+                if let Some(partition) = shard.partition(&id)
+                    && !awaits_compaction(&shard, &partition).await
+                {
+                    due.push(id);
+                }
+                if done % LOGS_PER_TURN == 0 {
+                    runtime::yield_now().await;
+                }
+            }
+            delete_old_of(&shard, due).await;
         }
         self.0.borrow_mut().remove(&dir);
     }

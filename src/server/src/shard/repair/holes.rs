@@ -248,12 +248,6 @@ impl Repairer {
         let partition = self.partition()?;
         let end_repair = |gaps: &mut GapHistory| {
             partition.with_log(|log| gaps.update_sizes(log));
-            // Retention by size must leave the cleaner time to catch up.
-            if let Some(bytes) =
-                partition.with_log(|log| (log.config().compact && log.config().delete).then(|| log.size_bytes()))
-            {
-                gaps.held_bytes += bytes.saturating_sub(self.initial_bytes);
-            }
             if gaps.has_doubtful_aborts && self.is_loss_accepted() {
                 (gaps.may_differ, gaps.has_doubtful_aborts) = (false, false);
             }
