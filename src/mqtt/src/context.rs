@@ -5,6 +5,7 @@ use crate::stats::{Counts, DropReason};
 use crate::subscribing::Subscribing;
 use crate::topics::Routing;
 use crate::usage::{LogAllowance, UserBudget};
+use corelog_base::TopicIdPartition;
 use corelog_base::services::ServiceKind;
 use corelog_base::state_budget;
 use corelog_base::{BrokerId, Instant};
@@ -15,8 +16,8 @@ use corelog_server::local::{LocalNode, NodeClient};
 use std::cell::{Cell, RefCell, RefMut};
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -61,8 +62,14 @@ pub struct Shared {
     pub is_stopping: AtomicBool,
     /// This broker has lost the controller, and either is fenced or cannot store sessions.
     pub is_isolated: AtomicBool,
-    /// A feed holds a clone for each leader that does not answer.
-    pub unreachable_leaders: Arc<()>,
+    /// Each lasts while a feed holds it.
+    unreachable_leaders: Mutex<Vec<Weak<UnreachableLeader>>>,
+}
+
+/// A broker that leads these partitions, and does not answer.
+pub struct UnreachableLeader {
+    pub partitions: Vec<TopicIdPartition>,
+    pub since: Instant,
 }
 
 /// One core's part.
@@ -89,7 +96,21 @@ pub struct Context {
 
 impl Shared {
     pub fn reaches_all_leaders(&self) -> bool {
-        Arc::strong_count(&self.unreachable_leaders) == 1
+        self.unreachable_leaders().is_empty()
+    }
+
+    pub fn unreachable_leaders(&self) -> Vec<Arc<UnreachableLeader>> {
+        let all = self.unreachable_leaders.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// It counts until the result is dropped.
+    pub fn report_unreachable(&self, partitions: Vec<TopicIdPartition>) -> Arc<UnreachableLeader> {
+        let leader = Arc::new(UnreachableLeader { partitions, since: clock::mono() });
+        let mut all = self.unreachable_leaders.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|it| it.strong_count() > 0);
+        all.push(Arc::downgrade(&leader));
+        leader
     }
 
     pub fn new(config: Arc<MqttConfig>, node: &LocalNode) -> Self {
@@ -119,7 +140,7 @@ impl Shared {
             is_started: false.into(),
             is_stopping: false.into(),
             is_isolated: false.into(),
-            unreachable_leaders: Arc::default(),
+            unreachable_leaders: Mutex::default(),
             config,
         }
     }

@@ -14,9 +14,11 @@ use crate::shared::Groups;
 use crate::stats::Metrics;
 use corelog_base::local::{join_all, oneshot};
 use corelog_base::services::ServiceKind;
+use corelog_ring::clock;
 use corelog_ring::net::{self, Listener, ListenerOptions};
 use corelog_ring::runtime;
 use corelog_server::local::{LocalNode, ServiceListener};
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -27,6 +29,7 @@ use std::time::Duration;
 /// Devices come back all at once after an outage. The kernel lowers this to `net.core.somaxconn`.
 const BACKLOG_MIN: i32 = 65_535;
 const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
+const UNREACHABLE_LEADER_PATIENCE: Duration = Duration::from_secs(15);
 const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const ISOLATION_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -251,6 +254,7 @@ fn start_home_core(publishing: Rc<Publishing>, fanout: Rc<Fanout>) {
             runtime::spawn(retained.run()),
             runtime::spawn(groups.run()),
             runtime::spawn(copy),
+            runtime::spawn(watch_unreachable_leaders(context.clone())),
         ];
         watch_isolation(&context, &sessions).await;
     };
@@ -273,6 +277,27 @@ async fn watch_isolation(context: &Context, sessions: &Sessions) {
         if !context.shared.is_isolated.swap(is_isolated, Ordering::Relaxed) && is_isolated {
             tracing::warn!("closing all MQTT connections: this broker is cut off from the cluster");
             on_all_cores(context, |it| async move { it.close_all(Reason::ServerUnavailable) }).await;
+        }
+    }
+}
+
+/// Closes the persistent sessions that wait for a leader which this broker does not reach. Another broker may reach it.
+async fn watch_unreachable_leaders(context: Rc<Context>) {
+    loop {
+        runtime::sleep(UNREACHABLE_LEADER_PATIENCE).await;
+        let mut leaders = context.shared.unreachable_leaders();
+        leaders.retain(|it| clock::mono().since(it.since) >= UNREACHABLE_LEADER_PATIENCE);
+        let partitions = Arc::new(BTreeSet::from_iter(leaders.into_iter().flat_map(|it| it.partitions.clone())));
+        if !partitions.is_empty() {
+            tracing::warn!(
+                "closing the persistent MQTT sessions that read {} partition(s) whose leaders this broker does not reach",
+                partitions.len()
+            );
+            on_all_cores(&context, move |it| {
+                let partitions = partitions.clone();
+                async move { it.close_readers_of(&partitions) }
+            })
+            .await;
         }
     }
 }

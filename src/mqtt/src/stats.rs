@@ -23,11 +23,13 @@ pub enum DropReason {
     SessionEnded,
     /// It is a will that had to wait for a leader, and its client has connected again.
     WillObsolete,
+    /// It has QoS 0, so its client does not send it again, and it was not committed in time. It may be in the log.
+    PublishFailed,
 }
 
 impl DropReason {
     /// All reasons, with their labels in metrics, in the order of their discriminants.
-    pub const ALL: [(Self, &str); 10] = [
+    pub const ALL: [(Self, &str); 11] = [
         (Self::PublishDenied, "publish_denied"),
         (Self::PublishRefused, "publish_refused"),
         (Self::ReadDenied, "read_denied"),
@@ -38,6 +40,7 @@ impl DropReason {
         (Self::Truncated, "truncated"),
         (Self::SessionEnded, "session_ended"),
         (Self::WillObsolete, "will_obsolete"),
+        (Self::PublishFailed, "publish_failed"),
     ];
 }
 

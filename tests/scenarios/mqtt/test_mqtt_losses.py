@@ -360,7 +360,8 @@ def test_a_broker_that_does_not_reach_one_leader_holds_up_no_jobs(make_cluster, 
     for topic in ("__mqtt_sessions", "__mqtt_retained"):
         cluster.create_topic(topic, [[sessions_leader]], cleanup_policy="compact")
     with Client(cluster[1], timeout=90) as worker, Client(cluster[1]) as source:
-        cut_off = Client(cluster[2])
+        cut_off, device = Client(cluster[2]), Client(cluster[2], "device", expiry=600, timeout=90)
+        device.subscribe("commands")
         worker.subscribe("$share/g/jobs/#"), cut_off.subscribe("$share/g/jobs/#")
         consumer = KafkaConsumer(bootstrap_servers=cluster.address, auto_offset_reset="earliest", consumer_timeout_ms=60_000)
         consumer.assign([TopicPartition("__mqtt_sessions", 0)])
@@ -372,7 +373,9 @@ def test_a_broker_that_does_not_reach_one_leader_holds_up_no_jobs(make_cluster, 
         while received != jobs:
             received.add(worker.receive().payload)
         assert "taking over its part" in cluster[1].read_log()
-        cut_off.close()
+        if jobs_leader == 1:
+            assert device.closed() == 0x89
+        cut_off.close(), device.close()
 
 
 @pytest.mark.parametrize("expiry", [1, 600], ids=["expired", "clean start"])
@@ -454,7 +457,7 @@ def test_withheld_messages_keep_their_packet_ids_and_take_acknowledgements(make_
 
 
 def test_a_worker_that_returns_before_an_unclean_election_gets_no_new_job_twice(make_cluster):
-    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], min_insync_replicas=1, corelog_mqtt_topic_rules="jobs/# -> jobs", **ADMIN)
+    cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], min_insync_replicas=1, corelog_mqtt_topic_rules="jobs/1 -> jobs", **ADMIN)
     for broker in cluster.brokers:
         mqtt.listen(broker)
     cluster.start()
@@ -475,6 +478,9 @@ def test_a_worker_that_returns_before_an_unclean_election_gets_no_new_job_twice(
     cluster.wait_for_state("jobs", lambda state: state.leader == -1, "no leader")
     with Paho(cluster[1], "worker", "$share/g/jobs/#") as worker:
         assert worker.payloads(1) == [b"x"]
+        with Client(cluster[1]) as source:
+            source.publish_all([(f"jobs/healthy/{n}", b"healthy") for n in range(60)])
+        assert worker.payloads(60) == [b"healthy"] * 60
         cluster[3].start()
         cluster.wait_for_state("jobs", lambda state: state.leader == 3, "the election")
         with Client(cluster[3]) as source:

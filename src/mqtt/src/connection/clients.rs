@@ -8,13 +8,14 @@ use crate::delivery::Fanout;
 use crate::publishing::Publishing;
 use crate::stats::Counts;
 use corelog_base::Instant;
+use corelog_base::TopicIdPartition;
 use corelog_base::local::Event;
 use corelog_config::mqtt::MqttListener;
 use corelog_ring::{allocator, clock, runtime};
 use corelog_server::local::ServiceListener;
 use futures_lite::future::or;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -117,6 +118,15 @@ impl Clients {
     pub fn close_all(&self, reason: Reason) {
         self.is_stopping.set(self.is_stopping.get() || reason == Reason::ServerShuttingDown);
         self.connections.borrow().values().for_each(|connection| connection.close(End::ByServer(reason)));
+    }
+
+    /// Only persistent sessions: any other would lose the messages that wait for it.
+    pub fn close_readers_of(&self, partitions: &BTreeSet<TopicIdPartition>) {
+        for connection in self.connections.borrow().values().filter(|it| it.session.is_persistent()) {
+            if connection.subscriber.may_read(partitions, &self.publishing.topics) {
+                connection.close(End::ByServer(Reason::ServerUnavailable));
+            }
+        }
     }
 
     pub fn counts(&self) -> Counts {

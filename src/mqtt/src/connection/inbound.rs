@@ -162,6 +162,7 @@ impl Connection {
                     "MQTT message refused: its topic has too many levels, or it does not fit its Kafka topic or the memory for retained messages"
                 );
             }
+            self.context().count_dropped(DropReason::PublishFailed, (reason.is_none() && ack.is_none()).into());
             let is_refused = reason.is_some_and(|it| !matches!(it, Reason::Success | Reason::PacketIdentifierNotFound));
             if let Some((AckKind::PubRec, packet_id)) = ack.filter(|_| is_refused || reason.is_none()) {
                 inbound.received.remove(&packet_id);

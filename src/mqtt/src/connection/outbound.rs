@@ -264,12 +264,16 @@ impl Connection {
             let grace_ms = if matches!(delivery.origin, Origin::Retained) { 0 } else { EXPIRY_GRACE_MS };
             let is_expired = delivery.message.expires_at.is_some()
                 && delivery.message.is_expired(TimestampMs(clock::now().wall.0 - grace_ms));
+            let unread = delivery.ticket().and_then(|it| it.unread);
             match self.obstacle(&delivery).or(is_expired.then_some(DropReason::Expired)) {
                 // It would swallow its share of the group's messages.
                 Some(DropReason::ReadDenied) if matches!(delivery.origin, Origin::Shared(_)) => {
                     return self.close(End::ByServer(Reason::NotAuthorized));
                 }
                 _ if exactly_once_ticket(&delivery).is_some_and(|ticket| !self.take_ticket(ticket)) => {}
+                _ if unread.is_some() => {
+                    self.withhold(0, SavedDelivery { fingerprint: unread.unwrap_or(0), ..delivery.saved() }, None);
+                }
                 Some(DropReason::ReadDenied) if self.keep_denied(&delivery) => {}
                 Some(reason) => {
                     // A message without a topic is the placeholder for a lost one, which is already counted.

@@ -82,6 +82,8 @@ pub struct Ticket {
     pub share_id: u64,
     /// It comes from the slice's stored state, so the member may have taken it before.
     pub is_orphaned: bool,
+    /// The fingerprint of a message that cannot be read now. Its session keeps the position.
+    pub unread: Option<u32>,
 }
 
 impl Delivery {

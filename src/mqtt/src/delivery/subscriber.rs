@@ -9,12 +9,15 @@ use super::{Delivery, Origin, catch_up};
 use crate::buffers::Charge;
 use crate::codec::SubscriptionOptions;
 use crate::context::Wakeup;
+use crate::log::Topics;
 use crate::log::{Cursor, Cursors, Position, Positions};
 use crate::sessions::Key;
 use crate::topics::TopicIndex;
+use crate::topics::is_name;
 use crate::usage::subscription_bytes;
 use corelog_base::{Offset, TopicIdPartition};
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::rc::{Rc, Weak};
@@ -210,6 +213,18 @@ impl Subscriber {
         let subscriptions = self.subscriptions.borrow();
         let mut topics = subscriptions.iter().flat_map(|it| &it.interest.topics);
         topics.find_map(|followed| Some((followed.topic, *followed.cursors.borrow().get(partition)?)))
+    }
+
+    /// Whether one of its filters may match records of `partitions`.
+    pub fn may_read(&self, partitions: &BTreeSet<TopicIdPartition>, topics: &Topics) -> bool {
+        self.subscriptions.borrow().iter().map(|it| &it.interest).any(|interest| {
+            interest.topics.iter().any(|followed| match is_name(interest.filter.as_bytes()) {
+                true => topics
+                    .partition_of_name(followed.topic, &interest.filter)
+                    .is_some_and(|id| partitions.contains(&id)),
+                false => partitions.iter().any(|id| followed.epochs.borrow().contains_key(id)),
+            })
+        })
     }
 
     /// Whether the queue is below one in `parts` of its limit.

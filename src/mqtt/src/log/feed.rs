@@ -213,12 +213,13 @@ impl Feed {
 
     async fn follow(self: Rc<Self>, broker: BrokerId, mut led: Vec<Leader>, sink: Sink) {
         let (mut connection, mut failure) = (BrokerConnection::default(), None);
-        let mut unreachable = None;
+        let (partitions, mut unreachable) = (Vec::from_iter(led.iter().map(|it| it.id)), None);
         let mut set_reached = |is_reached: bool| {
-            drop(std::mem::replace(
-                &mut unreachable,
-                (!is_reached).then(|| self.context.shared.unreachable_leaders.clone()),
-            ));
+            if is_reached {
+                unreachable = None;
+            } else {
+                unreachable.get_or_insert_with(|| self.context.shared.report_unreachable(partitions.clone()));
+            }
         };
         led.iter().for_each(|it| self.add_if_new(it.id, it.epoch));
         let mut unchecked = Vec::from_iter(led.extract_if(.., |it| self.epoch(&it.id) != Some(it.epoch)));

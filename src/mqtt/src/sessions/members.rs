@@ -59,6 +59,10 @@ impl Sessions {
         }
     }
 
+    pub fn is_persistent(&self, key: &Key) -> bool {
+        self.table.borrow().settled(key).ok().flatten().is_some_and(|it| it.value.content.expiry_seconds > 0)
+    }
+
     /// A slice's state, if it has orphaned assignments and is not changing hands.
     pub fn state_with_orphans(&self, key: &Key) -> Option<State> {
         let table = self.table.borrow();

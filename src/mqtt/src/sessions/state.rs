@@ -6,6 +6,7 @@ use crate::codec::{ProtocolError, Qos, Reader, SubscriptionOptions};
 use crate::log::{Cursor, Cursors, Epochs, Position, Positions, TRUNCATED};
 use bytes::{BufMut, Bytes};
 use corelog_base::{LeaderEpoch, Offset, ProducerId, TopicIdPartition, Uuid};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Precedes the fields that version 0 lacks, and that its readers ignore.
@@ -14,12 +15,16 @@ const EXTENSION: u8 = 1;
 const EPOCHS: u8 = 2;
 /// Precedes the inbound messages' fingerprints, which it ignores too.
 const INBOUND_FINGERPRINTS: u8 = 3;
+/// Precedes those of a slice's assignments.
+const ASSIGNED_FINGERPRINTS: u8 = 4;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     /// Of a slice.
     pub assignments: Vec<Assignment>,
+    /// Of the messages in `assignments`, by their numbers.
+    pub assigned_fingerprints: BTreeMap<u64, u32>,
     /// Of a slice: the number of the next message that it deals.
     pub next_number: u64,
     pub shares: Vec<Share>,
@@ -254,6 +259,13 @@ impl State {
                 out.put_u32(*fingerprint);
             });
         }
+        if !self.assigned_fingerprints.is_empty() {
+            out.push(ASSIGNED_FINGERPRINTS);
+            put_list(&mut out, &Vec::from_iter(&self.assigned_fingerprints), |out, (number, fingerprint)| {
+                out.put_u64(**number);
+                out.put_u32(**fingerprint);
+            });
+        }
         out.into()
     }
 
@@ -334,6 +346,11 @@ impl State {
         }
         if next == Ok(INBOUND_FINGERPRINTS) {
             state.inbound_fingerprints = read_list(reader, |reader| Ok((reader.u16()?, reader.u32()?)))?;
+            next = reader.u8();
+        }
+        if next == Ok(ASSIGNED_FINGERPRINTS) {
+            let list: Vec<_> = read_list(reader, |reader| Ok((read_u64(reader)?, reader.u32()?)))?;
+            state.assigned_fingerprints = list.into_iter().collect();
         }
         Ok(state)
     }

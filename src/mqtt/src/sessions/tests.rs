@@ -25,6 +25,7 @@ fn state() -> State {
     let options = SubscriptionOptions::from_byte(0x1e, 300).unwrap();
     State {
         assignments: vec![Assignment { member: key(), share_id: 8, is_orphaned: true, messages: vec![(3, position)] }],
+        assigned_fingerprints: [(3, 13)].into(),
         next_number: 4,
         epochs: [(partition, corelog_base::LeaderEpoch(6))].into(),
         shares: vec![Share { text: "$share/g/a".into(), options, id: 8, taken: std::array::from_fn(|it| it as u64) }],

@@ -33,7 +33,10 @@ pub(super) async fn run(groups: Rc<Groups>) {
 
 async fn adopt(groups: &Groups, text: &Arc<str>, group: &Group, index: u8) -> Result<(), Unavailable> {
     let (context, key) = (&groups.context, Key::Slice { group: text.clone(), index });
-    let Some(State { assignments, epochs, .. }) = groups.sessions.state_with_orphans(&key) else { return Ok(()) };
+    let Some(State { assignments, assigned_fingerprints, epochs, .. }) = groups.sessions.state_with_orphans(&key)
+    else {
+        return Ok(());
+    };
     for mut assignment in assignments.into_iter().filter(|it| it.is_orphaned) {
         let find = || group.members.borrow().iter().rfind(|it| it.share_id == assignment.share_id).cloned();
         let Some(member) = find() else { continue };
@@ -46,9 +49,20 @@ async fn adopt(groups: &Groups, text: &Arc<str>, group: &Group, index: u8) -> Re
             index,
             share_id: member.share_id,
             is_orphaned: true,
+            unread: None,
         };
-        let deliveries =
+        // A persistent session takes these unread, because its slice deals it nothing else meanwhile.
+        let is_persistent = groups.sessions.is_persistent(&assignment.member);
+        let unread = Vec::from_iter(assignment.messages.extract_if(.., |(number, it)| {
+            is_persistent && assigned_fingerprints.contains_key(number) && log::is_leaderless(context, &it.partition)
+        }));
+        let mut deliveries =
             load(groups, text, (member.holder.id, member.options), ticket, &assignment.messages, &epochs).await?;
+        deliveries.extend(unread.into_iter().map(|(number, position)| {
+            let ticket = Ticket { number, unread: assigned_fingerprints.get(&number).copied(), ..ticket };
+            (member.holder.id, delivery(stand_in(context, text), position, ticket, member.options))
+        }));
+        deliveries.sort_by_key(|(_, it)| it.ticket().map(|it| it.number));
         if find().is_some_and(|it| it.holder == member.holder) {
             group.adopted.borrow_mut().entry(member.holder.id).or_default()[usize::from(index)] = last + 1;
             send(context, context.core_of(member.holder.id), deliveries);
@@ -91,13 +105,16 @@ pub(super) async fn load(
         return Err(Unavailable);
     }
     let deliveries = messages.iter().zip(loaded).map(|(&(number, position), (_, loaded))| {
-        let ticket = Ticket { number, ..ticket };
         let message = loaded.map_or_else(|| stand_in(&groups.context, text), |it| it.message);
-        let mut delivery = Delivery::new(message, position, Origin::Shared(ticket));
-        delivery.add_subscription(options);
-        (member, Delivery { qos: if ticket.is_orphaned { Qos::ExactlyOnce } else { delivery.qos }, ..delivery })
+        (member, delivery(message, position, Ticket { number, ..ticket }, options))
     });
     Ok(deliveries.collect())
+}
+
+fn delivery(message: Arc<Message>, position: Position, ticket: Ticket, options: SubscriptionOptions) -> Delivery {
+    let mut delivery = Delivery::new(message, position, Origin::Shared(ticket));
+    delivery.add_subscription(options);
+    Delivery { qos: if ticket.is_orphaned { Qos::ExactlyOnce } else { delivery.qos }, ..delivery }
 }
 
 /// Of the messages' partitions that still exist. Fails if one has no leader.

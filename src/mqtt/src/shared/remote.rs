@@ -95,7 +95,7 @@ async fn hand_over(groups: Rc<Groups>, id: u64) {
             };
             let unreadable = messages.extract_if(.., |(_, it)| log::is_leaderless(&groups.context, &it.partition));
             settle(&groups, unreadable.map(|(number, _)| (slice, number)), Outcome::Returned);
-            let ticket = Ticket { slice, number: 0, index, share_id, is_orphaned: false };
+            let ticket = Ticket { slice, number: 0, index, share_id, is_orphaned: false, unread: None };
             match orphans::load(&groups, &group, (id, options), ticket, &messages, &epochs).await {
                 Ok(deliveries) => break send(&groups.context, groups.context.core_of(id), deliveries),
                 Err(_) => runtime::sleep(RETRY_INTERVAL).await,

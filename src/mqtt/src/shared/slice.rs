@@ -71,6 +71,8 @@ pub(super) struct Slice {
     subscriber: Rc<Subscriber>,
     /// By the ids of their subscriptions, which get no other message meanwhile.
     orphans: RefCell<BTreeMap<u64, Assignment>>,
+    /// Of the orphans, by their numbers.
+    fingerprints: RefCell<BTreeMap<u64, u32>>,
     /// By the numbers of their tickets.
     dealt: RefCell<BTreeMap<u64, Dealt>>,
     /// By the ids of their subscriptions.
@@ -105,6 +107,7 @@ impl Slice {
             is_fenced,
             is_assigned: true.into(),
             departed: RefCell::default(),
+            fingerprints: RefCell::default(),
             withheld: RefCell::default(),
         });
         groups.slices.borrow_mut().insert(id, slice.clone());
@@ -164,9 +167,10 @@ impl Slice {
         for &number in
             numbers.iter().filter(|number| self.dealt.borrow().get(number).is_some_and(|it| it.is_exactly_once))
         {
-            self.remove(number)
-                .into_iter()
-                .for_each(|dealt| dealt.add_to(&mut self.orphans.borrow_mut(), number, true));
+            if let Some(dealt) = self.remove(number) {
+                dealt.add_to(&mut self.orphans.borrow_mut(), number, true);
+                self.fingerprints.borrow_mut().insert(number, dealt.delivery.message.fingerprint());
+            }
         }
     }
 
@@ -202,6 +206,8 @@ impl Slice {
             !assignment.messages.is_empty()
         });
         if self.orphan_count() < count {
+            let left = BTreeSet::from_iter(self.orphans.borrow().values().flat_map(|it| &it.messages).map(|it| it.0));
+            self.fingerprints.borrow_mut().retain(|number, _| left.contains(number));
             self.is_changed.set(true);
             self.wake();
         }
@@ -236,6 +242,7 @@ impl Slice {
         self.next_number.set(state.next_number);
         let orphans = state.assignments.drain(..).map(|it| (it.share_id, Assignment { is_orphaned: true, ..it }));
         self.orphans.replace(orphans.collect());
+        self.fingerprints.replace(std::mem::take(&mut state.assigned_fingerprints));
         self.forget_taken(groups);
 
         self.withheld.replace(state.outbound.drain(..).filter_map(|(_, saved)| saved).collect());
@@ -314,7 +321,11 @@ impl Slice {
 
     fn content(&self) -> Content {
         let (mut assignments, mut state) = (self.orphans.borrow().clone(), State::default());
+        state.assigned_fingerprints = self.fingerprints.borrow().clone();
         for (number, dealt) in self.dealt.borrow().iter() {
+            state
+                .assigned_fingerprints
+                .extend(dealt.is_exactly_once.then(|| (*number, dealt.delivery.message.fingerprint())));
             dealt.add_to(&mut assignments, *number, false);
             state.outbound.extend((!dealt.is_exactly_once).then(|| (0, Some(dealt.delivery.saved()))));
         }
@@ -343,8 +354,14 @@ impl Slice {
             self.group.next[side].set(index + 1);
             let (number, Member { holder, share_id, options, .. }) =
                 (self.next_number.replace(self.next_number.get() + 1), &*member);
-            let ticket =
-                Ticket { slice: self.holder, number, index: self.index, share_id: *share_id, is_orphaned: false };
+            let ticket = Ticket {
+                slice: self.holder,
+                number,
+                index: self.index,
+                share_id: *share_id,
+                is_orphaned: false,
+                unread: None,
+            };
             let mut copy = Delivery::new(delivery.message.clone(), delivery.position, Origin::Shared(ticket));
             copy.add_subscription(*options);
             let is_exactly_once = copy.qos == Qos::ExactlyOnce;

@@ -49,16 +49,15 @@ pub fn upgrade(head: &[u8], origins: &[String]) -> Result<String, Refusal> {
     let is_upgrade = has("upgrade", "websocket") && has("connection", "upgrade") && has("sec-websocket-version", "13");
     let key = values("sec-websocket-key").next().filter(|_| head.starts_with("GET ") && is_upgrade);
     let key = key.ok_or(Refusal::NotWebSocket)?;
-    if !has("sec-websocket-protocol", "mqtt") {
-        return Err(Refusal::Subprotocol);
-    }
+    let protocol =
+        ["mqtt", "mqttv3.1"].into_iter().find(|it| has("sec-websocket-protocol", it)).ok_or(Refusal::Subprotocol)?;
     if !values("origin").all(|origin| origins.iter().any(|it| it == "*" || it.eq_ignore_ascii_case(origin))) {
         return Err(Refusal::Origin);
     }
     let accept = BASE64_STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, [key, KEY_SUFFIX].concat().as_bytes()));
     Ok(format!(
         "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\
-         Sec-WebSocket-Accept: {accept}\r\nSec-WebSocket-Protocol: mqtt\r\n\r\n"
+         Sec-WebSocket-Accept: {accept}\r\nSec-WebSocket-Protocol: {protocol}\r\n\r\n"
     ))
 }
 
@@ -81,7 +80,8 @@ mod tests {
         let refusal = |from, to| upgrade(REQUEST.replace(from, to).as_bytes(), &["https://a.example".into()]).err();
         assert_eq!(refusal("GET", "PUT"), Some(Refusal::NotWebSocket));
         assert_eq!(refusal(": 13", ": 8"), Some(Refusal::NotWebSocket));
-        assert_eq!(refusal(", mqtt\r", "\r"), Some(Refusal::Subprotocol));
+        assert_eq!(refusal("mqttv3.1, mqtt\r", "chat\r"), Some(Refusal::Subprotocol));
+        assert!(upgrade(REQUEST.replace(", mqtt\r", "\r").as_bytes(), &["*".into()]).unwrap().contains(": mqttv3.1\r"));
         assert_eq!(refusal("a.example", "b.example"), Some(Refusal::Origin));
         assert_eq!(refusal("Origin", "Other"), None);
     }

@@ -53,14 +53,22 @@ impl DeadLetterBatch {
             ];
             let bare = RECORD_OVERHEAD + headers.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>();
             let mut copy = copies.remove(&offset).unwrap_or_default();
+            let headers = headers.map(|(name, text)| (name, Some(text.as_bytes())));
+            let fits_alone = |copy: &KeyAndValue| {
+                HEADER_LEN + bare + size(copy) <= self.bytes_max || {
+                    let mut alone = BatchBuilder::new(Offset::ZERO);
+                    alone.append(self.now, copy[0].as_deref(), copy[1].as_deref(), &headers);
+                    alone.size() <= self.bytes_max
+                }
+            };
             // A compacted topic refuses a letter without a key, and takes one without a value for a tombstone.
-            if HEADER_LEN + bare + size(&copy) > self.bytes_max {
+            if !fits_alone(&copy) {
                 tracing::warn!(
                     partition = %self.source, group = %self.group,
                     "the dead letter of offset {offset} gets no copy of its value, which exceeds max.message.bytes of the dead-letter topic"
                 );
                 copy = [copy[0].take(), Some(Vec::new())];
-                if copy[0].is_none() || HEADER_LEN + bare + size(&copy) > self.bytes_max {
+                if copy[0].is_none() || !fits_alone(&copy) {
                     copy = KeyAndValue::default();
                 }
             }
@@ -69,7 +77,6 @@ impl DeadLetterBatch {
                 end = offset;
                 break;
             }
-            let headers = headers.map(|(name, text)| (name, Some(text.as_bytes())));
             batch.append(self.now, copy[0].as_deref(), copy[1].as_deref(), &headers);
         }
         let count = batch.count();
