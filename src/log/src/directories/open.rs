@@ -145,9 +145,11 @@ impl LogDirs {
         self.interrupted.load(Ordering::Relaxed)
     }
 
-    /// After an interrupted start: the directories that were being recovered are not marked clean. Not blocking.
+    /// After an interrupted start: the directories that were being recovered are not marked clean. None is if a log has lost its
+    /// end: the next start may find no evidence, and the replica would still be eligible. Not blocking.
     pub fn leave_unrecovered(&self) {
-        self.dirs().iter().filter(|dir| !dir.was_clean()).for_each(LogDir::leave_unclean);
+        let has_loss = locked(&self.losses).values().any(|loss| matches!(loss, Loss::All | Loss::End(_)));
+        self.dirs().iter().filter(|dir| has_loss || !dir.was_clean()).for_each(LogDir::leave_unclean);
     }
 
     /// After an interrupted start: what was recovered is flushed, so that the next start does not check it again.
