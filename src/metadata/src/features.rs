@@ -40,6 +40,8 @@ pub const CRASH_DETECTION: &str = "corelog.crash.detection";
 pub const LEADER_HANDOVER: &str = "corelog.leader.handover";
 /// Its highest level is one more than the generation in which a broker may change the object store. It is never finalized.
 pub const REMOTE_GENERATION: &str = "corelog.remote.generation";
+/// Declared by a broker that was restored or has taken the store, until it has compared its logs with that. It is never finalized.
+pub const REMOTE_RESTORED: &str = "corelog.remote.restored";
 /// The feature under which the voters are kept in the log (KIP-853). Its level is in control records, not in the image.
 pub const KRAFT_VERSION: &str = "kraft.version";
 

@@ -5,9 +5,9 @@
 //! - Leader epochs jump only together with the hold. So a record is *inherited* if its epoch is from before a jump, and every
 //!   replica can tell that from its log.
 
-use crate::features::{ELR_VERSION, REMOTE_GENERATION};
+use crate::features::{ELR_VERSION, REMOTE_GENERATION, REMOTE_RESTORED};
 use crate::{FeatureRange, LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration, ResourceType};
-use corelog_base::{BrokerId, LeaderEpoch, PartitionEpoch, TimestampMs};
+use corelog_base::{BrokerId, LeaderEpoch, PartitionEpoch, TimestampMs, TopicIdPartition};
 use corelog_protocol::messages::{BrokerRegistrationChangeRecord, ConfigRecord, ProducerIdsRecord};
 
 /// The least jump of a partition's leader epoch.
@@ -83,6 +83,30 @@ pub fn producer_ids_record(known_max: i64, now: TimestampMs) -> MetadataRecord {
 /// Two recoveries from the same state should differ too.
 pub fn epoch_step(now: TimestampMs) -> i32 {
     EPOCH_STEP + now.0.rem_euclid(EPOCH_STEP.into()) as i32
+}
+
+/// Starts the hold in a cluster that keeps running: all partitions keep their leaders, in a far later epoch.
+pub fn hold_records(image: &MetadataImage, step: i32) -> Vec<MetadataRecord> {
+    let raised = image.partitions().map(|(id, current)| raised_record(image, id, current, step));
+    [hold_record()].into_iter().chain(raised).collect()
+}
+
+pub fn raised_record(
+    image: &MetadataImage,
+    id: TopicIdPartition,
+    current: &PartitionRegistration,
+    step: i32,
+) -> MetadataRecord {
+    let next = current.in_leader_epoch(LeaderEpoch(current.leader_epoch.0.saturating_add(step)));
+    next.record(id.topic_id, id.partition, image.metadata_version()).into()
+}
+
+/// Whether a broker with these features is the first to register after the store was taken.
+pub fn has_taken_store(image: &MetadataImage, features: &[FeatureRange]) -> bool {
+    let level = |features: &[FeatureRange]| features.iter().find(|it| &*it.name == REMOTE_GENERATION).map(|it| it.max);
+    has_owned_store(features)
+        && features.iter().any(|it| &*it.name == REMOTE_RESTORED)
+        && image.brokers().all(|broker| level(&broker.features) < level(features))
 }
 
 /// Starts the hold, fences all brokers, and has every partition elect its leader again in a far later epoch.

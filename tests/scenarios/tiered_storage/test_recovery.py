@@ -726,6 +726,46 @@ def test_a_rehearsal_passes_the_segments_that_the_owner_has_deleted(make_node, r
     consumer.close()
 
 
+def test_separate_brokers_that_take_the_store_hold_every_topic_each_time(make_cluster, root):
+    cluster = make_cluster(CORELOG_NODE, controllers=[CORELOG_NODE], **plugin_properties(root, 1)).start()
+    Topic(cluster, "t").write(10).wait_until_remote()
+    for round in range(2):
+        local = Topic(cluster, f"local{round}", **LOCAL).write(20)
+        cluster[1].stop()
+        run([CORELOG, "storage", "take-ownership", "--config", cluster[1].file])
+        cluster.start()
+        assert local.configure(retention_ms=1) == 0
+        let_retention_run(cluster, f"new{round}", **LOCAL)
+        local.check_records()
+        wait_for(lambda: accept("accept", cluster[1]).code == 0, "the end of the hold")
+        local.wait_for_offset(EARLIEST, 20)
+    cluster[1].restart()
+    assert "recovery_hold" not in health(cluster[1])
+
+
+def test_an_aborted_record_whose_marker_is_in_a_missing_segment_stays_aborted(make_node, root):
+    node = started(make_node(transaction_state_log_num_partitions=1))
+    topic = Topic(node, "t", segment_ms=60_000)
+    producer = KafkaProducer(bootstrap_servers=node.broker.address, transactional_id="shop")
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.send("t", b"aborted", timestamp_ms=int(time.time() - 3600) * 1000).get(30)
+    producer.abort_transaction()
+    producer.close()
+    topic.wait_for_offset(LATEST, 2)
+    for topic.end in (2, 7):
+        topic.wait_until_remote().write(5)
+    topic.wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    node.broker.stop()
+    [file.unlink() for file in root.glob(f"t-*/0/{1:020}-*")]
+    assert "count as aborted" in as_printed("restore", node := make_node(), root)
+    started(node)
+    fetch = lambda: node.ask(1, 12, MaxWaitMs=500, MinBytes=1, IsolationLevel=1, Topics=[topic.fetch_part(0)])["Responses"][0]["Partitions"][0]
+    answer = wait_for(lambda: (it := fetch())["Records"] and it, "the record", 30)
+    assert [it["FirstOffset"] for it in answer["AbortedTransactions"]] == [0]
+
+
 def test_an_aborted_record_whose_marker_was_not_uploaded_stays_aborted(make_node, root):
     node = started(make_node(transaction_state_log_num_partitions=1))
     topic = Topic(node, "t", segment_ms=60_000)

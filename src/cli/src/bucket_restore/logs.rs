@@ -50,8 +50,9 @@ impl Plan {
                 ));
             }
             let indexes = history.and_then(|history| LastIndexes::decode(&history, &snapshot?));
-            let log = self.build_log(storage, segments, indexes, log_start).await.map_err(|error| error.to_string())?;
-            self.note_lost_transactions(storage, &log).await.map_err(|error| error.to_string())?;
+            let mut log =
+                self.build_log(storage, segments, indexes, log_start).await.map_err(|error| error.to_string())?;
+            self.reopen_holes_after_transactions(storage, &mut log).await.map_err(|error| error.to_string())?;
             if let Some(topic) = self.topics.get_mut(&*last.topic) {
                 topic.logs.insert(index, log);
             }
@@ -97,17 +98,23 @@ impl Plan {
         }
     }
 
-    /// An abort is on record only in the segment of its marker.
-    async fn note_lost_transactions(&mut self, storage: &RemoteStorage, log: &RemoteLog) -> Result<(), StorageError> {
+    /// An abort is on record only in the segment of its marker. Only at a gap does a broker know that the marker may be lost.
+    async fn reopen_holes_after_transactions(
+        &mut self,
+        storage: &RemoteStorage,
+        log: &mut RemoteLog,
+    ) -> Result<(), StorageError> {
         for hole in log.holes.iter().filter(|hole| hole.end < log.end) {
-            let Some(before) = log.segments.iter().find(|it| it.end_offset.plus(1) == hole.end) else { continue };
+            let Some(before) = log.segments.iter_mut().find(|it| it.end_offset.plus(1) == hole.end) else { continue };
             let producers = match storage.read_index(before.segment.clone(), IndexType::ProducerSnapshot).await {
                 Err(error) if !is_damage(&error) => return Err(error),
                 read => read.ok().and_then(|bytes| snapshot::entries(&bytes)),
             };
             if producers.is_none_or(|producers| producers.iter().any(|(_, it)| it.txn_first_offset.is_some())) {
+                before.end_offset = hole.start.plus(-1);
+                before.leader_epochs.retain(|(_, start)| *start < hole.start);
                 self.notes.push(format!(
-                    "Transactions of {}-{} that were open at offset {} count as committed if their markers are lost.",
+                    "Transactions of {}-{} that were open at offset {} count as aborted until the missing segments are put back.",
                     before.segment.topic, before.segment.partition.partition, hole.start
                 ));
             }

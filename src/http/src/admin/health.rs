@@ -101,6 +101,7 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
     let full_state = full_state_kinds(&node.shared().state_budget);
     let hold = monitor.recovery_hold().await;
     let has_problem = fault_count > 0
+        || awaited.as_ref().is_some_and(|it| !it.is_empty())
         || hold.as_ref().is_some_and(|it| it.has_deleted_for_space)
         || !full_state.is_empty()
         || !log_warnings.is_empty()

@@ -5,7 +5,7 @@ use super::{contains_all, to_wire};
 use crate::controller::draft::Draft;
 use crate::controller::{AvoidedLeaders, Decision, LocalNode, check_broker_epoch, find_partition};
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, TopicIdPartition};
-use corelog_metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration};
+use corelog_metadata::{LeaderRecoveryState, MetadataImage, MetadataRecord, PartitionRegistration, recovery};
 use corelog_protocol::messages::alter_partition_request::{AlterPartitionRequest, PartitionData as Proposal};
 use corelog_protocol::messages::alter_partition_response::{AlterPartitionResponse, PartitionData, TopicData};
 
@@ -16,7 +16,7 @@ const ANY_EPOCH: i64 = -1;
 /// present one or a later one. Other controllers answer NOT_CONTROLLER for the partition.
 pub const RAISE_LEADER_EPOCH: i8 = 100;
 
-/// The records that keep the leader of `id`, give it `epoch`, and hold its earlier records.
+/// The records that keep the leader of `id`, give it `epoch`, and hold the earlier records of all partitions.
 pub fn raise_leader_epoch(
     image: &MetadataImage,
     id: TopicIdPartition,
@@ -27,9 +27,12 @@ pub fn raise_leader_epoch(
     if epoch <= partition.leader_epoch || epoch.0 > i32::MAX / 2 {
         return Err(ErrorCode::InvalidRequest);
     }
-    let raised = partition.in_leader_epoch(epoch).record(id.topic_id, id.partition, image.metadata_version());
-    let hold = (!corelog_metadata::recovery::is_held(image)).then(corelog_metadata::recovery::hold_record);
-    Ok(hold.into_iter().chain([raised.into()]).collect())
+    let step = epoch.0 - partition.leader_epoch.0;
+    if recovery::is_held(image) {
+        return Ok(vec![recovery::raised_record(image, id, partition, step)]);
+    }
+    // The metadata is out of date, and so may be the retention of any topic.
+    Ok(recovery::hold_records(image, step))
 }
 
 /// Each partition succeeds or fails by itself.

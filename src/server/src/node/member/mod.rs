@@ -23,6 +23,7 @@ use super::Failure;
 use super::startup::{self, Startup, unless_ending};
 use crate::shard::cluster::membership::{BrokerState, MembershipFacts};
 use crate::shard::log_dir_moves::cordon_at_start;
+use crate::shard::replication::until_leaders_resumed;
 use crate::shard::{Ending, Shard, post_all};
 use corelog_base::local::Event;
 use corelog_base::{TopicIdPartition, Uuid};
@@ -199,6 +200,8 @@ impl Member {
         self.facts().state = BrokerState::Running;
         tasks.reporters.push(runtime::spawn(reachability::check(shard.clone())));
         tasks.reporters.push(runtime::spawn(crash_watch::run(self.clone())));
+        let first = shard.clone();
+        tasks.reporters.push(runtime::spawn(async move { until_leaders_resumed(&first).await }));
         startup.announce_ready(shard);
         Ok(())
     }

@@ -6,6 +6,7 @@ use corelog_base::ErrorCode;
 use corelog_config::SecurityProtocol;
 use corelog_metadata::features::{
     CRASH_DETECTION, LEADER_HANDOVER, LOG_END_REPORTS, METADATA_VERSION_DIRECTORIES, REGISTERED, REMOTE_GENERATION,
+    REMOTE_RESTORED,
 };
 use corelog_metadata::{BrokerEndpoint, MetadataImage};
 use corelog_protocol::messages::BrokerRegistrationRequest;
@@ -28,6 +29,8 @@ pub fn request(shared: &SharedServices, previous_broker_epoch: i64, is_restartin
     let reports = Feature { name: LOG_END_REPORTS.into(), min_supported_version: 0, max_supported_version: 1 };
     let crashes = (!is_restarting).then(|| Feature { name: CRASH_DETECTION.into(), ..reports.clone() });
     let handover = Feature { name: LEADER_HANDOVER.into(), ..reports.clone() };
+    let is_restored = shared.remote_logs.get().is_some_and(|logs| logs.ownership.is_restored());
+    let restored = is_restored.then(|| Feature { name: REMOTE_RESTORED.into(), ..reports.clone() });
     let level =
         shared.remote_logs.get().and_then(|logs| i16::try_from(logs.ownership.generation()?).ok()?.checked_add(1));
     let generation = level.map(|max| Feature {
@@ -40,7 +43,7 @@ pub fn request(shared: &SharedServices, previous_broker_epoch: i64, is_restartin
         cluster_id: (&*shared.identity.cluster_id).into(),
         incarnation_id: start.incarnation_id,
         listeners: start.endpoints.iter().map(listener).collect(),
-        features: features.chain([reports, handover]).chain(crashes).chain(generation).collect(),
+        features: features.chain([reports, handover]).chain(crashes).chain(generation).chain(restored).collect(),
         rack: start.rack.map(Into::into),
         is_migrating_zk_broker: false,
         // Failed ones too: heartbeats report them, and only that moves their leaders.

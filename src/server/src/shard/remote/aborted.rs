@@ -57,9 +57,8 @@ pub(super) async fn aborted_transactions(
     id: TopicIdPartition,
     read: Range<Offset>,
 ) -> Result<Vec<(i64, i64)>, ReadFailure> {
-    let (mut found, mut from) = (Vec::new(), read.start);
+    let (mut found, mut from) = (Vec::new(), skip_gap(shard, logs, id, read.start)?);
     loop {
-        from = skip_gap(shard, logs, id, from)?;
         let (segment, end, is_whole, has_index) = match locate(shard, logs, id, from, read.end)? {
             Markers::Remote { segment, end, is_whole, has_index } => (segment, end, is_whole, has_index),
             Markers::Local(None) => return Ok(found),
@@ -87,8 +86,24 @@ pub(super) async fn aborted_transactions(
         if is_whole && shard.remote.open_transactions.first_after(logs, &segment).await? >= upto {
             return Ok(found);
         }
-        from = end;
+        from = skip_gap(shard, logs, id, end)?;
+        if is_whole && from > end {
+            found.extend(open_transactions(logs, &segment, upto).await?);
+        }
     }
+}
+
+/// Those that began before `upto`, and are open at the end of `segment`. Their markers may be lost, so they count as aborted.
+async fn open_transactions(
+    logs: &RemoteLogs,
+    segment: &RemoteSegment,
+    upto: Offset,
+) -> Result<Vec<(i64, i64)>, ReadFailure> {
+    let open = decode_index(logs, segment, IndexType::ProducerSnapshot, move |bytes| {
+        let open = snapshot::entries(bytes)?.into_iter().filter_map(|(id, it)| Some((id.0, it.txn_first_offset?.0)));
+        Some(Vec::from_iter(open.filter(|(_, first)| *first < upto.0)))
+    });
+    open.await?.ok_or_else(|| ReadFailure::TransactionIndex(format!("the producers of {segment} are malformed")))
 }
 
 async fn decode_index<R: Send + 'static>(

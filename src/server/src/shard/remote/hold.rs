@@ -131,6 +131,18 @@ async fn held_log(shard: &Rc<Shard>, partition: &Rc<Partition>, with_ages: bool)
             }
             None => held.is_incomplete = true,
         }
+    } else if !partition.is_tiered() && held_end(shard, partition).is_some() {
+        // The metadata may have forgotten its tiering. Turning that on again deletes the segments before the log start offset.
+        let is_before = |it: &Segment| it.is_finished() && it.end <= partition.start_offset();
+        let index = shard.shared.remote_logs.get().map(|logs| logs.index());
+        let segments = index.as_ref().and_then(|it| it.segments(partition.id)).filter(|_| partition.leads().is_some());
+        let bytes: u64 = segments
+            .iter()
+            .flat_map(|it| it.iter())
+            .filter(|it| is_before(it))
+            .map(|it| u64::from(it.size_bytes))
+            .sum();
+        (held.bytes, held.expired_bytes) = (held.bytes + bytes, held.expired_bytes + bytes);
     }
     (held.bytes > 0 || held.expired_bytes > 0 || held.is_incomplete).then_some(held)
 }

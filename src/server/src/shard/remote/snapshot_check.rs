@@ -5,7 +5,7 @@
 use super::RemoteLogs;
 use super::resume::{ResumeRequest, is_behind_store};
 use crate::shard::{Shard, change_metadata};
-use corelog_base::{Instant, LeaderEpoch, TimestampMs};
+use corelog_base::{Instant, TimestampMs};
 use corelog_cluster::controller::Decision;
 use corelog_cluster::peer::before;
 use corelog_log_dirs::tiered;
@@ -32,10 +32,10 @@ pub(super) struct SnapshotCheck {
     has_ended: AtomicBool,
 }
 
-/// Whether another partition may still find that a standalone node is from a snapshot, whose retention may be out of date.
+/// Whether another partition may still find that this node is from a snapshot, whose retention may be out of date.
 pub(super) fn is_pending(shard: &Shard) -> bool {
     let has_ended = |logs: &Arc<RemoteLogs>| logs.snapshot_check.has_ended.load(Ordering::Relaxed);
-    !shard.is_member() && !shard.shared.remote_logs.get().is_some_and(has_ended)
+    !shard.shared.remote_logs.get().is_some_and(has_ended)
 }
 
 /// All partitions of a starting node have been checked, or have run out of time.
@@ -79,15 +79,11 @@ async fn record(shard: &Rc<Shard>, finding: Finding) {
 }
 
 fn records(image: &MetadataImage, finding: Finding, now: TimestampMs) -> Vec<MetadataRecord> {
-    let is_snapshot = finding == Finding::Snapshot;
-    let step = match finding {
-        Finding::Snapshot => recovery::epoch_step(now),
-        Finding::Unknown => UNCHECKED_EPOCHS + now.0.rem_euclid(UNCHECKED_EPOCHS.into()) as i32,
-    };
+    if finding == Finding::Snapshot {
+        return recovery::hold_records(image, recovery::epoch_step(now));
+    }
+    let step = UNCHECKED_EPOCHS + now.0.rem_euclid(UNCHECKED_EPOCHS.into()) as i32;
     let is_tiered = |id| image.topic_by_id(&id).is_some_and(|topic| tiered::is_tiered(image, &topic.name));
-    let raised = image.partitions().filter(|(id, _)| is_snapshot || is_tiered(id.topic_id)).map(|(id, current)| {
-        let next = current.in_leader_epoch(LeaderEpoch(current.leader_epoch.0.saturating_add(step)));
-        MetadataRecord::from(next.record(id.topic_id, id.partition, image.metadata_version()))
-    });
-    is_snapshot.then(recovery::hold_record).into_iter().chain(raised).collect()
+    let tiered = image.partitions().filter(|(id, _)| is_tiered(id.topic_id));
+    tiered.map(|(id, current)| recovery::raised_record(image, id, current, step)).collect()
 }
