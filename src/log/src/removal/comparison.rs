@@ -2,6 +2,7 @@
 
 use super::missing_keys::MissingKeys;
 use super::{Reason, disk};
+use crate::format::epochs::Epochs;
 use crate::format::files::{FileKind, segment_bases};
 use crate::format::intact::{IntactBatch, IntactBatches};
 use crate::gaps::GapHistory;
@@ -97,6 +98,8 @@ pub struct ComparedLog {
     pub dir: PathBuf,
     /// Earlier records do not count.
     pub start: Offset,
+    /// Of a tiered log: its start and its leader epochs. A batch from there to `start` is uploaded if the epochs agree with it.
+    pub uploaded: Option<(Offset, Epochs)>,
     /// The batch at the offset of damaged bytes is then the one that they held. Otherwise it is a later write.
     pub is_replicated: bool,
     /// By the topic's current policy.
@@ -158,7 +161,8 @@ impl Comparison {
     /// Compares about `bytes`. Returns the result at the end.
     pub fn step(&mut self, mut bytes: u64) -> io::Result<Option<Compared>> {
         while bytes > 0 {
-            match self.second_pass.as_mut().unwrap_or(&mut self.stray).next_from(self.log.start)? {
+            let start = self.log.uploaded.as_ref().map_or(self.log.start, |(start, _)| *start);
+            match self.second_pass.as_mut().unwrap_or(&mut self.stray).next_from(start)? {
                 Some(batch) => {
                     self.add(&batch)?;
                     bytes = bytes.saturating_sub(batch.bytes.end - batch.bytes.start);
@@ -167,12 +171,9 @@ impl Comparison {
                     self.second_pass = Some(LogBatches::open(&self.log.dir)?);
                 }
                 None => {
-                    let needed_until =
-                        self.result.needed_until.max(self.keys.needed_until()).max(self.damage_needed_until()?);
-                    return Ok(Some(Compared {
-                        needed_until: needed_until.filter(|end| *end > self.log.start),
-                        ..self.result
-                    }));
+                    let others = self.keys.needed_until().max(self.damage_needed_until()?);
+                    let needed_until = self.result.needed_until.max(others.filter(|end| *end > self.log.start));
+                    return Ok(Some(Compared { needed_until, ..self.result }));
                 }
             }
         }
@@ -183,7 +184,12 @@ impl Comparison {
         let is_shared = if let Some(log) = &self.second_pass {
             self.keys.add_current(&log.read(batch)?)
         } else {
-            let is_shared = self.cursor.contains(batch)?;
+            let is_shared = match self.log.uploaded.as_ref().filter(|_| batch.offsets.end <= self.log.start) {
+                Some((_, epochs)) => {
+                    batch.header.is_none_or(|it| epochs.epoch_at(it.last_offset()) == Some(it.leader_epoch()))
+                }
+                None => self.cursor.contains(batch)?,
+            };
             let is_by_key = self.log.is_compacted
                 && (!is_shared || batch.header.is_some_and(|header| header.is_control()))
                 && self.keys.add_stray(&self.stray.read(batch)?);

@@ -317,6 +317,7 @@ async fn healthy_log(shard: &Rc<Shard>, id: TopicIdPartition, flushed_to: Offset
             files: ComparedLog {
                 dir: log.dir().to_owned(),
                 start: log.local_start_offset(),
+                uploaded: log.config().tiered.map(|_| (log.start_offset(), log.epochs().clone())),
                 is_replicated: registration.replicas.len() > 1,
                 is_compacted: log.config().compact,
                 gaps: log.gaps().clone(),

@@ -41,7 +41,14 @@ impl Deletions {
         // A log that may differ has itself missed tombstones.
         let may_lack_any = has_expired || GapHistory::read(&stray.files)?.may_differ;
         let removed_before = if may_lack_any { Offset(i64::MAX) } else { gaps.tombstones_removed_before };
-        let log = ComparedLog { dir: log.to_owned(), start: log_start, is_replicated: false, is_compacted: true, gaps };
+        let log = ComparedLog {
+            dir: log.to_owned(),
+            start: log_start,
+            uploaded: None,
+            is_replicated: false,
+            is_compacted: true,
+            gaps,
+        };
         let mut comparison = Comparison::open(&stray.files, log)?;
         if is_table {
             comparison.keys.lift_memory_limit();
