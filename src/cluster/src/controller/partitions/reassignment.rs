@@ -105,13 +105,15 @@ fn cancel(draft: &mut Draft, name: &str, id: TopicIdPartition, current: &Partiti
     if isr.is_empty() {
         let available = replicas.iter().find(|id| draft.image().broker(**id).is_some_and(|broker| broker.is_active()));
         let next = available.or(replicas.first()).filter(|_| draft.allows_unclean_election(name));
-        isr.push(*next.ok_or_else(|| {
+        let next = *next.ok_or_else(|| {
             invalid(format!(
                 "Unable to revert partition assignment for {name}:{} because it would require an unclean leader \
                  election.",
                 id.partition
             ))
-        })?);
+        })?;
+        // An eligible leader replica is complete, so the usual election can go on without a forced one.
+        isr.extend((!current.isr.is_empty() || !current.elr.iter().any(|id| replicas.contains(id))).then_some(next));
     }
     draft.change_partition(id, |change| {
         (change.target.replicas, change.target.isr) = (replicas, isr);
