@@ -83,12 +83,16 @@ impl Partition {
     }
 
     /// The epoch of the last record and the log end offset, if the partition has no leader in this partition epoch.
-    /// Nothing is appended or truncated then.
+    /// Nothing is appended or truncated then. Records that a stalled disk has not taken yet do not count.
     pub fn end_without_leader(&self, epoch: PartitionEpoch) -> Option<(LeaderEpoch, Offset)> {
         let state = self.state.borrow();
         let is_current = state.registration().is_some_and(|registration| registration.partition_epoch == epoch);
-        let end = state.log.end_offset();
-        (is_current && matches!(state.role, Role::None)).then(|| (state.log.end_epoch(), end))
+        let end = state.log.written_offset();
+        let last_epoch = match end < state.log.end_offset() {
+            true => state.log.epoch_at(end.plus(-1)).unwrap_or(LeaderEpoch::UNKNOWN),
+            false => state.log.end_epoch(),
+        };
+        (is_current && matches!(state.role, Role::None)).then_some((last_epoch, end))
     }
 
     /// Records that are committed on the leader and missing here; `None` before the first response.
