@@ -264,6 +264,9 @@ impl Cluster {
             let start = local_starts
                 .filter(|_| (is_ours && self.store.is_some()) || name.starts_with(backlog::TOPIC))
                 .fold(start, i64::max);
+            // Damage can split a segment of an internal topic, which only that replica may then compact.
+            let cleaned = state.replicas.iter().map(|id| replica_log::compacted_before(self.node(*id).machine, &name));
+            let start = cleaned.filter(|_| name.starts_with("__")).fold(start, i64::max);
             let log_of = |broker: BrokerId| {
                 let mut log = replica_log::read(self.node(broker).machine, &name);
                 log.retain(|(batch, _)| batch.offset >= start);

@@ -3,6 +3,7 @@
 use corelog::base::Uuid;
 use corelog::log::format::files::read_partition_metadata;
 use corelog::log::format::names::{self, DirKind};
+use corelog::log::gaps::GapHistory;
 use corelog::metadata::store::METADATA_PARTITION_DIR;
 use corelog::record::BatchView;
 use corelog::record::header::MAGIC_AT;
@@ -81,6 +82,11 @@ pub fn read_segment(path: &Path) -> Vec<(Batch, i32)> {
     let bytes = fs::read(path).expect("a listed file");
     let epoch = |at: usize| BatchView::parse(&bytes[at..]).expect("an intact batch").header().leader_epoch().0;
     intact_batches(&bytes).into_iter().map(|(batch, place)| (batch, epoch(place.start))).collect()
+}
+
+pub fn compacted_before(machine: Machine, partition: &str) -> i64 {
+    let of = |dir: &str| GapHistory::read(&Path::new(dir).join(partition)).map_or(0, |it| it.compacted_before.0);
+    machine.with_disk(|| LOG_DIRS.map(of).into_iter().max().unwrap_or(0))
 }
 
 /// All batches, each with its leader epoch.
