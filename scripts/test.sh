@@ -232,7 +232,7 @@ start_simulations() {
   start_when_idle simulation-mqtt "$target/release/simulation" --situation mqtt --seeds 20
   start_when_idle simulation-power-cuts "$target/release/simulation" --situation power-cuts --seeds 20
   # These found faults in campaigns.
-  start_when_idle simulation-found bash -c 'for seed; do "$0" --seed "$seed" || exit; done' "$target/release/simulation" 8101035 8200335 81000251 81005060 81005835 81006279 83000553 112005568 113006284 122001680 122006777 123003377 131015495 132008111 132012291 132013267 132018897
+  start_when_idle simulation-found bash -c 'for seed; do "$0" --seed "$seed" || exit; done' "$target/release/simulation" 8101035 8200335 81000251 81005060 81005835 81006279 83000553 112005568 113006284 122001680 122006777 123003377 131015495 132008111 132012291 132013267 132017489 132018897
   start_when_idle simulation-counts "$target/release/simulation" --counts
   start_when_idle quorum "$target/release/quorum-simulation" # tests/quorum/README.md
 }

@@ -10,6 +10,9 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
+/// A controller that lost power leaves its connections open, and may be elected again. Kafka's default of
+/// `controller.socket.timeout.ms`.
+const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// The active controller as one core knows it.
 #[derive(Default)]
@@ -63,7 +66,7 @@ impl ActiveController {
                     last_error = PeerError::new(&node, Cause::TimedOut(timeout));
                 }
                 let attempt = async {
-                    last_error = match pool.send(&node, request, timeout).await {
+                    last_error = match pool.send(&node, request, timeout.min(ATTEMPT_TIMEOUT_MAX)).await {
                         Ok(response) if R::error_code(&response) == ErrorCode::NotController.code() => {
                             PeerError::new(&node, Cause::NotController)
                         }
