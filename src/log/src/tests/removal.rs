@@ -168,6 +168,24 @@ fn a_member_has_a_gap_in_a_compacted_log_without_checkpoints_repaired() {
 }
 
 #[test]
+fn a_stray_log_is_needed_if_the_uploaded_records_have_other_epochs() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = filled(dir.path());
+    let (path, same) = (log.shared_dir(), log.epochs().clone());
+    drop(log);
+    let stray = set_aside_log(&path, &TopicPartition::new("t", 0), Cause::Rebuild).unwrap();
+    let _log = filled(dir.path());
+    let mut other = same.clone();
+    other.note(corelog_base::LeaderEpoch(9), Offset(10));
+    for (epochs, log_start, needed_until) in [(&same, 0, None), (&other, 0, Some(Offset(15))), (&other, 15, None)] {
+        let uploaded = Some((Offset(log_start), epochs.clone()));
+        let log = ComparedLog { dir: path.to_path_buf(), start: Offset(15), uploaded, ..Default::default() };
+        let mut comparison = Comparison::open(&stray.join("t-0"), log).unwrap();
+        assert_eq!((0..).find_map(|_| comparison.step(1000).unwrap()).unwrap().needed_until, needed_until);
+    }
+}
+
+#[test]
 fn a_stray_log_is_needed_until_the_log_has_its_batches_or_starts_after_them() {
     let dir = tempfile::tempdir().unwrap();
     let path = filled(dir.path()).shared_dir();

@@ -83,6 +83,8 @@ fn a_state_of_version_0_is_the_beginning_of_one_with_the_extension() {
     let mut old =
         State { inner_positions: Default::default(), receive_maximum: 0, epochs: Default::default(), ..state() };
     old.outbound.iter_mut().flat_map(|(_, it)| it).for_each(|it| it.fingerprint = 0);
+    old.inbound_fingerprints.clear();
+    old.assigned_fingerprints.clear();
     assert_eq!(State::decode(old.encode().strip_suffix(&[1, 0, 0, 0, 0, 0, 0]).unwrap()), Ok(old));
 }
 
