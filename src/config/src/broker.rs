@@ -137,7 +137,7 @@ pub struct NetworkConfig {
     pub connections_max_idle_ms: i64,
     /// `socket.receive.buffer.bytes`; -1 leaves it to the kernel.
     pub socket_receive_buffer_bytes: i32,
-    /// `socket.send.buffer.bytes`; -1 leaves it to the kernel. Where it is not given [`OWN_SEND_BUFFER_BYTES`].
+    /// `socket.send.buffer.bytes`; -1, the default, leaves it to the kernel.
     pub socket_send_buffer_bytes: i32,
     /// `socket.listen.backlog.size`.
     pub socket_listen_backlog_size: i32,
@@ -371,8 +371,8 @@ fn network_config(s: &Settings) -> NetworkConfig {
     NetworkConfig {
         socket_request_max_bytes: s.number("socket.request.max.bytes"),
         connections_max_idle_ms: s.number("connections.max.idle.ms"),
-        socket_receive_buffer_bytes: receive_buffer_bytes(s),
-        socket_send_buffer_bytes: send_buffer_bytes(s),
+        socket_receive_buffer_bytes: socket_buffer_bytes(s, "socket.receive.buffer.bytes"),
+        socket_send_buffer_bytes: socket_buffer_bytes(s, "socket.send.buffer.bytes"),
         socket_listen_backlog_size: s.number("socket.listen.backlog.size"),
         fetch_max_bytes: s.number("fetch.max.bytes"),
         fetch_session_cache_slots: s.number("max.incremental.fetch.session.cache.slots"),
@@ -475,20 +475,10 @@ fn cores(text: &str) -> Result<CoreSelection, String> {
     if list.is_empty() { Err(wrong()) } else { Ok(CoreSelection::List(list)) }
 }
 
-/// `socket.receive.buffer.bytes` as given. Kafka's default of 100 KiB is too small for its own requests of 1 MiB, so where
-/// it is not given the kernel adapts the buffer to the peer.
-fn receive_buffer_bytes(s: &Settings) -> i32 {
-    const KEY: &str = "socket.receive.buffer.bytes";
-    if s.is_given(KEY) { s.number(KEY) } else { -1 }
-}
-
-/// What sockets ask for where `socket.send.buffer.bytes` is not given; the kernel gives no more than its `net.core.wmem_max`.
-/// While a fetch leaves, the core is woken whenever a third of the buffer is free (docs/operate/TUNING.md).
-pub const OWN_SEND_BUFFER_BYTES: i32 = 400 << 10;
-
-fn send_buffer_bytes(s: &Settings) -> i32 {
-    const KEY: &str = "socket.send.buffer.bytes";
-    if s.is_given(KEY) { s.number(KEY) } else { OWN_SEND_BUFFER_BYTES }
+/// A fixed size turns off the kernel's sizing, and so limits a connection to that much per round trip.
+/// Kafka's default of 100 KiB is too small even for its own requests of 1 MiB.
+fn socket_buffer_bytes(s: &Settings, key: &str) -> i32 {
+    if s.is_given(key) { s.number(key) } else { -1 }
 }
 
 #[cfg(test)]

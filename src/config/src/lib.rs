@@ -52,8 +52,8 @@ pub use admin_access::AdminAccess;
 pub use authorizer::{AuthorizerConfig, STANDARD_AUTHORIZER};
 pub use balancer::{BalancerConfig, BalancerMode};
 pub use broker::{
-    Config, CoreSelection, FetchPath, GroupConfig, LogManagerConfig, NetworkConfig, NodeConfig, OWN_SEND_BUFFER_BYTES,
-    TopicPolicy, TransactionConfig,
+    Config, CoreSelection, FetchPath, GroupConfig, LogManagerConfig, NetworkConfig, NodeConfig, TopicPolicy,
+    TransactionConfig,
 };
 pub use cleaner::CleanerConfig;
 pub use connection_limits::{ConnectionLimit, ConnectionLimitSettings};

@@ -2,8 +2,8 @@
 
 use super::mounts::{self, Mount};
 use super::{ReadFile, Report, settings};
+use corelog_config::Config;
 use corelog_config::meta_properties::META_PROPERTIES;
-use corelog_config::{Config, OWN_SEND_BUFFER_BYTES};
 use corelog_ring::errno;
 use corelog_ring::process::limits;
 use corelog_ring::process::quotas::Quotas;
@@ -249,18 +249,6 @@ pub fn sockets(report: &mut Report, config: &Config, read: ReadFile) {
         let Some(most) = kernel(bound) else { continue };
         if wanted < 0 {
             report.note("sockets", key, "-1: sized by the kernel", "");
-            continue;
-        }
-        if wanted == OWN_SEND_BUFFER_BYTES {
-            report.note(
-                "sockets",
-                key,
-                &format!(
-                    "not set: the kernel grants {} of the default {wanted} ({bound}={most})",
-                    most.min(wanted.into())
-                ),
-                "",
-            );
             continue;
         }
         let mend = format!("raise {bound}");
