@@ -145,6 +145,11 @@ impl Placement {
         self.locations.owners.borrow().of(partition)
     }
 
+    /// The core on which `partition` is opened before any move.
+    pub fn initial_owner_of(&self, partition: &TopicIdPartition) -> ShardIndex {
+        self.locations.owners.borrow().initial(partition)
+    }
+
     /// For a partition that is not open here: true if a move is the reason.
     pub fn has_moved_away(&self, shard: &Shard, partition: &TopicIdPartition) -> bool {
         let is_elsewhere =

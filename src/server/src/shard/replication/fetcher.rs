@@ -6,9 +6,9 @@
 use super::fetch_response::Unfinished;
 use super::throttles::Side;
 use super::{by_topic, pipelined_fetches};
-use crate::shard::Shard;
 use crate::shard::cluster::{broker_connection, broker_node};
 use crate::shard::maintenance::flush::flush;
+use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::Event;
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset, TopicIdPartition, Uuid};
 use corelog_cluster::peer::Connection;
@@ -213,9 +213,17 @@ fn fetcher_for(shard: &Shard, id: &TopicIdPartition) -> Option<(FetcherId, Leade
     {
         return None;
     }
-    let per_core = shard.live().replication.fetchers.div_ceil(shard.shard_count()).max(1);
-    let spread = usize::from(id.topic_id.0[15]) + id.partition.unsigned_abs() as usize / shard.shard_count();
-    Some(((leader, spread % per_core), epoch))
+    let fetchers = shard.live().replication.fetchers;
+    Some(((leader, fetcher_index(id, shard.placement.initial_owner_of(id), fetchers, shard.shard_count())), epoch))
+}
+
+/// Each core has its part of `fetchers`. A partition takes its connection along when it moves, so a topic that is
+/// gathered on one core keeps all of them.
+fn fetcher_index(id: &TopicIdPartition, initial_owner: ShardIndex, fetchers: usize, cores: usize) -> usize {
+    let fetchers = fetchers.max(1);
+    let per_core = fetchers.div_ceil(cores);
+    let spread = usize::from(id.topic_id.0[15]) + id.partition.unsigned_abs() as usize / cores;
+    initial_owner.0 % fetchers * per_core + spread % per_core
 }
 
 fn is_in_isr(shard: &Shard, id: &TopicIdPartition) -> bool {
@@ -341,4 +349,23 @@ pub(super) fn fetch_request(
         return FetchRequest { replica_id, ..request };
     }
     FetchRequest { replica_state: ReplicaState { replica_id, replica_epoch: shard.cluster.broker_epoch() }, ..request }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn a_gathered_topic_keeps_its_connections_and_a_spread_one_needs_no_more() {
+        for (cores, fetchers, gathered, spread) in [(8, 8, 8, 8), (64, 1, 1, 64), (64, 8, 8, 64), (2, 8, 8, 8)] {
+            let connection = |partition: i32| {
+                let owner = ShardIndex(partition as usize % cores);
+                (owner, fetcher_index(&TopicIdPartition { topic_id: Uuid([7; 16]), partition }, owner, fetchers, cores))
+            };
+            let connections: BTreeSet<_> = (0..1000).map(connection).collect();
+            let indexes: BTreeSet<_> = connections.iter().map(|(_, index)| index).collect();
+            assert_eq!((indexes.len(), connections.len()), (gathered, spread), "{cores} cores, {fetchers} fetchers");
+        }
+    }
 }
