@@ -1,7 +1,6 @@
 //! The NUMA memory policy of shard threads.
 //!
-//! By default a page comes from the node on which the thread runs when it first touches it. Under light load a shard runs
-//! on another shard's CPU, so its buffers would end up on that node for good. Each shard therefore prefers its own node.
+//! A pinned shard stays on the CPUs of one node, and prefers that node's memory.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +23,12 @@ pub(crate) fn prefer_current_node() {
     if nodes.contains(['-', ',']) {
         let _ = prefer_current_node_unless_set();
     }
+}
+
+/// The NUMA node of `cpu`, or 0 if the kernel names none.
+pub(crate) fn node_of(cpu: usize) -> u32 {
+    let mut entries = std::fs::read_dir(format!("/sys/devices/system/cpu/cpu{cpu}")).into_iter().flatten().flatten();
+    entries.find_map(|entry| entry.file_name().to_str()?.strip_prefix("node")?.parse().ok()).unwrap_or(0)
 }
 
 fn prefer_current_node_unless_set() -> io::Result<()> {

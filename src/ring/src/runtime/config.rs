@@ -22,6 +22,8 @@ pub struct RingConfig {
     pub large_frame_stalls_after: Duration,
     /// While all cores together need but a part of one CPU, their threads share it.
     pub pack_light_load: bool,
+    /// Otherwise the kernel chooses each thread's CPU, and nothing is packed.
+    pub is_pinned: bool,
 }
 
 impl Default for RingConfig {
@@ -34,6 +36,7 @@ impl Default for RingConfig {
             idle_buffer_bytes_max: 32 << 20,
             large_frame_stalls_after: Duration::from_secs(10),
             pack_light_load: true,
+            is_pinned: true,
         }
     }
 }

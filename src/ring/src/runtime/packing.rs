@@ -2,9 +2,12 @@
 //! idle state) costs more than a small request does; so while all cores together need but a part of one CPU, their threads
 //! share it, and a request for another core's partition costs a switch of threads. They spread as soon as they need more.
 //!
+//! They also spread when one of them gets no sleep: beside a busy process it waits for the CPU, and uses little of it.
+//! A thread never leaves its NUMA node, where its memory is.
+//!
 //! Nothing wakes up for this: a core looks when it takes a turn anyway, some milliseconds after it last did.
 
-use crate::process::cores;
+use crate::process::{cores, numa};
 use corelog_base::Instant;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -28,7 +31,9 @@ const ASLEEP_AFTER: Duration = Duration::from_millis(500);
 /// The CPUs of a process' cores, and how many of them are in use.
 pub(crate) struct Packing {
     cpus: Vec<usize>,
-    /// Of `cpus`, from the first on.
+    /// For each core, the cores of its NUMA node.
+    neighbours: Vec<Vec<usize>>,
+    /// Of the CPUs of each NUMA node, from the first on.
     used: AtomicUsize,
     /// What each core's thread used of a CPU, as it last said itself.
     loads: Vec<Load>,
@@ -114,8 +119,15 @@ impl Watch {
 impl Packing {
     /// For cores on these CPUs, one thread each. All are in use at first, and for good unless it `packs`.
     pub(crate) fn new(cpus: &[usize], packs: bool) -> Self {
+        Self::on_nodes(cpus, &cpus.iter().map(|cpu| numa::node_of(*cpu)).collect::<Vec<_>>(), packs)
+    }
+
+    /// `nodes` has the NUMA node of each of `cpus`.
+    fn on_nodes(cpus: &[usize], nodes: &[u32], packs: bool) -> Self {
+        let cores_of = |node: &u32| (0..nodes.len()).filter(|core| nodes[*core] == *node).collect();
         Self {
             packs,
+            neighbours: nodes.iter().map(cores_of).collect(),
             loads: cpus.iter().map(|_| Load::default()).collect(),
             cpus: cpus.to_vec(),
             used: AtomicUsize::new(cpus.len()),
@@ -125,7 +137,16 @@ impl Packing {
 
     /// The CPU that core `index` belongs on now.
     fn cpu_of(&self, index: usize) -> usize {
-        self.cpus[index % self.used.load(Ordering::Relaxed).clamp(1, self.cpus.len())]
+        let neighbours = &self.neighbours[index];
+        let rank = neighbours.partition_point(|core| *core < index);
+        self.cpus[neighbours[rank % self.used.load(Ordering::Relaxed).max(1)]]
+    }
+
+    /// Uses all CPUs, until the load has been light for a while.
+    fn spread(&self, now: Instant) {
+        let Ok(mut watch) = self.watch.try_lock() else { return };
+        watch.light_since = Some(now);
+        self.used.store(self.cpus.len(), Ordering::Relaxed);
     }
 
     /// Core `index` has used the CPU for `spent` nanoseconds since it began. Decides anew when it is time.
@@ -148,13 +169,20 @@ pub(crate) struct Place {
     index: usize,
     cpu: Cell<usize>,
     look_at: Cell<Instant>,
+    /// Since the last look.
+    has_slept: Cell<bool>,
 }
 
 impl Place {
     /// For core `index` of `packing`, whose thread is pinned to its own CPU.
     pub(crate) fn new(packing: Arc<Packing>, index: usize) -> Self {
         let cpu = Cell::new(packing.cpus[index]);
-        Self { packing, index, cpu, look_at: Cell::new(Instant(0)) }
+        Self { packing, index, cpu, look_at: Cell::new(Instant(0)), has_slept: Cell::new(true) }
+    }
+
+    /// The core has run out of work.
+    pub(crate) fn note_sleep(&self) {
+        self.has_slept.set(true);
     }
 
     /// Called in each turn of the core.
@@ -162,6 +190,9 @@ impl Place {
         if now >= self.look_at.get() {
             self.look_at.set(now.plus(LOOK_EVERY));
             self.packing.look(self.index, crate::clock::cpu_of_this_thread(), now);
+            if !self.has_slept.replace(false) {
+                self.packing.spread(now);
+            }
         }
         let cpu = self.packing.cpu_of(self.index);
         if cpu != self.cpu.replace(cpu) {
@@ -176,7 +207,7 @@ impl Place {
 
     /// The CPU it runs on.
     pub(crate) fn cpu(&self) -> usize {
-        self.cpu.get()
+        nix::sched::sched_getcpu().unwrap_or(self.cpu.get())
     }
 }
 
@@ -234,7 +265,7 @@ mod tests {
 
     #[test]
     fn cores_share_the_first_cpus() {
-        let packing = Packing::new(&[4, 5, 6, 7], true);
+        let packing = Packing::on_nodes(&[4, 5, 6, 7], &[0; 4], true);
         let place = |packing: &Packing| (0..4).map(|core| packing.cpu_of(core)).collect::<Vec<_>>();
         assert_eq!(place(&packing), [4, 5, 6, 7]);
         packing.look(0, 0, Instant(MS));
@@ -242,6 +273,31 @@ mod tests {
         assert_eq!(place(&packing), [4, 5, 4, 5], "0.4 of a CPU");
         packing.look(3, 1_900 * MS, Instant(2_001 * MS));
         assert_eq!(place(&packing), [4, 5, 6, 7]);
+    }
+
+    #[test]
+    fn cores_stay_on_their_numa_nodes() {
+        for (nodes, cpus) in [([0, 0, 1, 1], [4, 4, 6, 6]), ([0, 1, 0, 1], [4, 5, 4, 5])] {
+            let packing = Packing::on_nodes(&[4, 5, 6, 7], &nodes, true);
+            packing.look(0, 0, Instant(MS));
+            packing.look(0, MS, Instant(1_001 * MS));
+            assert_eq!([0, 1, 2, 3].map(|core| packing.cpu_of(core)), cpus);
+        }
+    }
+
+    #[test]
+    fn a_core_without_sleep_spreads_all_however_little_cpu_time_it_gets() {
+        let packing = Packing::on_nodes(&[4, 5], &[0, 0], true);
+        let look = |ms: u64| {
+            packing.look(1, ms * MS / 10, Instant(ms * MS));
+            packing.cpu_of(1)
+        };
+        assert_eq!([look(1), look(1_001)], [5, 4]);
+        for ms in (1_100..5_000).step_by(100) {
+            packing.spread(Instant(ms * MS));
+            assert_eq!(look(ms + 50), 5);
+        }
+        assert_eq!(look(6_000), 4);
     }
 
     #[test]

@@ -46,7 +46,8 @@ where
     F: Future<Output = T> + 'static,
     Make: Fn(usize) -> F + Send + Sync + 'static,
 {
-    let packing = (cores.len() > 1 && !sim::is_active()).then(|| Arc::new(Packing::new(cores, config.pack_light_load)));
+    let packs = config.pack_light_load && config.is_pinned;
+    let packing = (cores.len() > 1 && !sim::is_active()).then(|| Arc::new(Packing::new(cores, packs)));
     start(cores.iter().map(|&cpu| (format!("core-{cpu}"), Some(cpu))).collect(), packing, None, config, make)
 }
 
@@ -108,10 +109,13 @@ fn start<T: Send + 'static, F: Future<Output = T> + 'static>(
         let (make, ready, packing) = (make.clone(), ready.clone(), packing.clone());
         let body = move || {
             let place = packing.map(|packing| Place::new(packing, index));
-            cores::run_anywhere_or_on(cpu.as_slice(), 0);
-            if cpu.is_some() {
+            let pinned_to = cpu.filter(|_| config.is_pinned);
+            cores::run_anywhere_or_on(pinned_to.as_slice(), 0);
+            if pinned_to.is_some() {
                 // Before the rings and buffers exist.
                 numa::prefer_current_node();
+            }
+            if cpu.is_some() {
                 pool::join_group(index, shards);
             } else {
                 pool::join_control_group();

@@ -33,6 +33,9 @@ pub fn print(shared: &SharedServices, listeners: &[BoundListener], cores: &Cores
         );
     }
     tracing::info!("cores: {:?}", cores.numbers());
+    if !cores.is_pinned {
+        tracing::info!("the CPU quota is smaller than the machine, so the cores' threads may run on any CPU");
+    }
     let quotas = Quotas::get();
     if quotas != Quotas::default() {
         tracing::info!("the control group allows {quotas}: the core count and buffer sizes follow these limits");

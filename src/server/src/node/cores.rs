@@ -7,6 +7,8 @@ use corelog_config::CoreSelection;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Cores {
     numbers: Vec<usize>,
+    /// False if only a quota limits the cores. It gives time, not CPUs, and every container would take the first ones.
+    pub is_pinned: bool,
     /// More cores than the quota has CPUs: what that means.
     pub warning: Option<String>,
 }
@@ -41,7 +43,8 @@ impl Cores {
                 numbers.len()
             )
         });
-        Ok(Self { numbers, warning })
+        let is_pinned = !matches!(selection, CoreSelection::All) || numbers.len() == available.len();
+        Ok(Self { numbers, is_pinned, warning })
     }
 
     /// Spreads `shards` shards over the CPUs in turn; `None` keeps one on each.
@@ -74,10 +77,12 @@ mod tests {
         for (quota, count) in [(None, 4), (Some(0.5), 1), (Some(1.0), 1), (Some(2.5), 2), (Some(9.0), 4)] {
             let cores = all(quota);
             assert_eq!((cores.numbers(), cores.warning.is_some()), (&available[..count], false), "{quota:?}");
+            assert_eq!(cores.is_pinned, count == available.len(), "{quota:?}");
         }
         for given in [CoreSelection::Count(2), CoreSelection::List(vec![0, 4])] {
             let cores = Cores::choose(&given, &available, Some(1.0)).unwrap();
             assert_eq!((cores.numbers().len(), cores.warning.is_some()), (2, true), "{given:?}");
+            assert!(cores.is_pinned, "{given:?}");
             assert_eq!(Cores::choose(&given, &available, Some(2.0)).unwrap().warning, None);
         }
     }

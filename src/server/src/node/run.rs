@@ -204,6 +204,7 @@ fn start_cores(
     let (senders, receivers): (Vec<_>, Vec<_>) = cores.numbers().iter().map(|_| mailbox::channel()).unzip();
     let ring = runtime::RingConfig {
         pack_light_load: shared.config.pack_light_load,
+        is_pinned: cores.is_pinned,
         ..runtime::RingConfig::for_memory(limits::memory_bytes(), cores.numbers().len())
     };
     let handle =
