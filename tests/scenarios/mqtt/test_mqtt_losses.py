@@ -71,7 +71,7 @@ def node(make_broker):
 @pytest.fixture(scope="module")
 def cluster(module_clusters):
     cluster = module_clusters(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], min_insync_replicas=1, corelog_shards=2,
-                              corelog_mqtt_topic_rules="cut/# -> cut, half/# -> half, short/# -> short, flight1/# -> flight1, flight2/# -> flight2, wills/# -> wills", **ADMIN)
+                              corelog_mqtt_topic_rules="cut/# -> cut, half/# -> half, short/# -> short, flight1/# -> flight1, flight2/# -> flight2, wills/# -> wills, state/# -> state", **ADMIN)
     for broker in cluster.brokers:
         mqtt.listen(broker)
     cluster.start()
@@ -582,3 +582,37 @@ def test_a_backlog_of_an_earlier_rule_loses_nothing_past_the_limit_of_withheld_m
         assert device.closed() == 0x89
     with Client(node, **session) as device:
         assert device.payloads(len(jobs)) == jobs and dropped(node, "read_denied") == 0
+
+
+def test_a_partition_below_its_minimum_isr_locks_no_device_out(cluster):
+    cluster.create_topic("state", [[2, 3]], min_insync_replicas=2)
+    obsolete = dropped(cluster[1], "will_obsolete")
+    device, meter = Client(cluster[1], "device", will=("state/device", b"gone", 0)), Client(cluster[1], "meter", expiry=600)
+    meter.subscribe("commands")
+    meter.publish("state/reading", qos=2)
+    cluster[3].stop()
+    cluster.wait_for_state("state", lambda state: len(state.isr) == 1, "one replica in sync")
+    meter.send(meter.publish_packet("state/reading", qos=2))
+    meter.ping()
+    device.close(), meter.close()
+    with Client(cluster[1], "device", timeout=20) as device:
+        assert dropped(cluster[1], "will_obsolete") == obsolete + 1
+        device.publish("commands", b"on")
+    with Client(cluster[1], "meter", expiry=600, timeout=60) as meter:
+        assert meter.payloads(1) == [b"on"]
+    cluster[3].start()
+
+
+def test_an_mqtt_3_client_has_twenty_unfinished_qos_2_messages(make_broker):
+    node = mqtt.listen(make_broker()).start()
+    with Client(node, "bridge", version=4) as bridge, Client(node, "centre") as centre:
+        bridge.subscribe("down", options=2)
+        [centre.publish("down", b"%d" % n, qos=2) for n in range(30)]
+        first = [bridge.receive(ack=False) for _ in range(20)]
+        bridge.ping()
+        assert not bridge.messages
+        for message in first:
+            bridge.ack(PUBREC, message.id)
+            bridge.expect(mqtt.PUBREL)
+            bridge.ack(mqtt.PUBCOMP, message.id)
+        assert [bridge.receive(ack=False).payload for _ in range(10)] == [b"%d" % n for n in range(20, 30)]

@@ -5,7 +5,7 @@ use super::withheld::Withheld;
 use super::{Connection, End};
 use crate::buffers::Charge;
 use crate::codec::encode::{self, PublishHead};
-use crate::codec::{AckKind, Qos, Reason};
+use crate::codec::{AckKind, Qos, Reason, Version};
 use crate::context::Context;
 use crate::delivery::{Delivery, Origin, Ticket};
 use crate::sessions::{SAVED_MESSAGES_GUARANTEED, SavedDelivery};
@@ -18,6 +18,8 @@ use std::rc::Rc;
 
 /// Each message in flight is a part of every save of its session.
 const IN_FLIGHT_MAX: usize = 1024;
+/// MQTT 3.1.1 has no Receive Maximum. A Mosquitto bridge acknowledges and discards QoS 2 messages beyond this many.
+const V3_EXACTLY_ONCE_WINDOW: usize = 20;
 /// So much is encoded for one send.
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
 
@@ -253,7 +255,13 @@ impl Connection {
                         || self.subscriber.may_save_more())
             };
             // QoS 0 cannot wait among the messages in flight, and must not overtake them.
-            let fits = |it: &Delivery| if it.qos == Qos::AtMostOnce { outbound.unsent == 0 } else { has_room() };
+            let fits = |it: &Delivery| match it.qos {
+                Qos::AtMostOnce => outbound.unsent == 0,
+                Qos::ExactlyOnce if self.version == Version::V3 => {
+                    outbound.count() < V3_EXACTLY_ONCE_WINDOW && has_room()
+                }
+                _ => has_room(),
+            };
             let is_ready = |it: &Delivery| fits(it) && !self.awaits_acl(it);
             let Some(delivery) = self.subscriber.pop_if(is_ready) else {
                 if has_room() {

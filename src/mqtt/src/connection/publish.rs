@@ -161,7 +161,7 @@ impl Connection {
         Ok(())
     }
 
-    /// For QoS 2 messages whose intents are from an earlier connection, and whose partitions had no leader at CONNECT.
+    /// For QoS 2 messages whose intents are from an earlier connection, and whose partitions took no writes at CONNECT.
     async fn resolve_repeated(&self, batch: &mut Batch) -> Result<(), Unavailable> {
         let intent_of = |id: &u16| Some((*id, Some((*self.inbound.borrow().received.get(id)?)?)));
         let repeated = Vec::from_iter(batch.exactly_once.iter().filter_map(intent_of));

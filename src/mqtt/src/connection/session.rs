@@ -7,7 +7,7 @@ use super::inbound::Inbound;
 use super::{Connection, End, clients, publish};
 use crate::buffers::GUARANTEED_BYTES;
 use crate::codec::Reason;
-use crate::context::{Unavailable, until};
+use crate::context::{Unavailable, until, within};
 use crate::delivery::{self, Delivery};
 use crate::log::{self, Position};
 use crate::sessions::{Content, OpenRequest, SavedDelivery, Sessions, State, Will};
@@ -117,8 +117,12 @@ impl Connection {
             inbound.into_iter().partition(|(_, it)| it.is_some_and(|it| is_leaderless(it.from)));
         self.inbound.borrow_mut().received.extend(unresolved);
         self.inbound.borrow_mut().fingerprints.extend(state.inbound_fingerprints.drain(..));
-        let received = publish::resolve_intents(self.context(), inbound).await?;
-        self.inbound.borrow_mut().received.extend(received.into_iter().map(|packet_id| (packet_id, None)));
+        let resolved = within(log::PARTITION_PATIENCE, publish::resolve_intents(self.context(), inbound.clone())).await;
+        self.inbound.borrow_mut().received.extend(match resolved {
+            Ok(Ok(received)) => received.into_iter().map(|packet_id| (packet_id, None)).collect(),
+            // An intent is resolved when the client repeats its message.
+            _ => inbound,
+        });
 
         let (usage, user) = (&self.context().shared.sessions, self.subscriber.key.user());
         let bytes: usize = state.subscriptions.iter().map(|it| subscription_bytes(&it.text)).sum();

@@ -20,8 +20,8 @@ pub use producer::{NewRecord, Producer, Register};
 pub use queue::{AppendError, Receipt};
 pub use ranges::Ranges;
 pub use requests::{
-    READ_BYTES_MAX, await_end, current_epoch, epoch_ends, fence_producer, is_leaderless, offset_at, offsets_at,
-    own_leader_epoch, read,
+    PARTITION_PATIENCE, READ_BYTES_MAX, await_end, current_epoch, epoch_ends, fence_producer, is_leaderless, offset_at,
+    offsets_at, own_leader_epoch, read,
 };
 pub use topics::{Topics, state_partition};
 pub use transactions::OpenTransactions;

@@ -129,6 +129,12 @@ impl Producer {
         Ok(end)
     }
 
+    /// Whether its last records for the partition, a short time ago, were not committed in time.
+    pub fn has_timed_out(&self, partition: &TopicIdPartition) -> bool {
+        let at = self.queues.borrow().get(partition).and_then(|queue| queue.timed_out_at);
+        at.is_some_and(|at| clock::mono().since(at) < OPERATION_TIMEOUT)
+    }
+
     fn with_queue<T>(&self, partition: TopicIdPartition, access: impl FnOnce(&mut Queue) -> T) -> T {
         access(self.queues.borrow_mut().entry(partition).or_default())
     }
@@ -264,6 +270,7 @@ impl Producer {
                     "MQTT messages were not committed in time; closing their connections"
                 );
                 queue.fail();
+                queue.timed_out_at = Some(clock::mono());
             }
             self.failures.set(self.failures.get() + u64::from(std::mem::take(&mut queue.has_failed)));
             if !queue.is_empty() {

@@ -149,6 +149,8 @@ pub(super) struct Queue {
     pub is_busy: bool,
     /// It has given up batches, and the producer has not counted that yet.
     pub has_failed: bool,
+    /// When it last gave up batches that were overdue, if it has committed none since.
+    pub timed_out_at: Option<Instant>,
     /// A committed offset, and when it was the latest known.
     pub end: Option<(Offset, Instant)>,
 }
@@ -202,7 +204,7 @@ impl Queue {
             Ok(base_offset) => {
                 let end = base_offset.plus(sent.count.into());
                 (self.sequence, self.end) = (sequence_plus(self.sequence, sent.count), Some((end, now)));
-                self.in_doubt = 0;
+                (self.in_doubt, self.timed_out_at) = (0, Option::None);
                 sent.outcome.finish(Ok(end));
             }
             Err(error) if is_fenced(error) && !sent.is_retry && self.in_doubt == 0 => self.change_producer(Some(sent)),

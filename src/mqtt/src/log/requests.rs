@@ -30,7 +30,7 @@ pub(super) fn leader(context: &Context, id: &TopicIdPartition) -> Option<Leader>
 }
 
 /// After so long, one partition no longer keeps the clients of the others from connecting or subscribing.
-const PARTITION_PATIENCE: Duration = Duration::from_secs(3);
+pub const PARTITION_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Whether the partition exists and has no leader.
 pub fn is_leaderless(context: &Context, id: &TopicIdPartition) -> bool {

@@ -37,6 +37,7 @@ pub struct Limits {
     /// Its `max.message.bytes`.
     pub batch_bytes_max: usize,
     pub validates_schemas: bool,
+    pub min_insync_replicas: usize,
 }
 
 /// The only partition that is used of an internal topic.
@@ -87,6 +88,7 @@ impl Topics {
             let limits = Limits {
                 batch_bytes_max: usize::try_from(config.max_message_bytes).unwrap_or(0),
                 validates_schemas: config.schema_validation.iter().any(Option::is_some),
+                min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
             };
             known.set(Some((offset, limits)));
             limits

@@ -118,10 +118,16 @@ impl Publishing {
         })
     }
 
-    /// Whether the partition of a message with this MQTT topic has no leader.
-    pub fn lacks_leader(&self, name: &str) -> bool {
-        let partition = self.context.shared.routing.route(name).and_then(|it| self.topics.partition_of_name(it, name));
-        partition.is_some_and(|it| is_leaderless(&self.context, &it))
+    /// Whether the partition of a message with this MQTT topic is known to take no writes.
+    pub fn is_unwritable(&self, name: &str) -> bool {
+        let Some(route) = self.context.shared.routing.route(name) else { return false };
+        let Some(id) = self.topics.partition_of_name(route, name) else { return false };
+        let min_isr = self.topics.limits(route).min_insync_replicas;
+        let is_below_min_isr = self
+            .context
+            .node
+            .with_image(|image| image.partition(&id).is_some_and(|it| it.isr.len() < min_isr.min(it.replicas.len())));
+        is_below_min_isr || is_leaderless(&self.context, &id) || self.producer.has_timed_out(&id)
     }
 
     /// A stored will outlasts its connection, and does not have the client's address.

@@ -6,12 +6,12 @@
 use super::record::{Content, Holder, Key, Phase, Value};
 use super::table::{Entry, Table};
 use super::{Sessions, fencing};
-use crate::context::Unavailable;
+use crate::context::{Unavailable, within};
 use crate::log::Revocation;
-use corelog_base::local::join_all;
 use corelog_base::{BrokerId, Offset, TimestampMs};
 use corelog_ring::{clock, runtime};
-use futures_lite::future::or;
+use futures_lite::future::{or, poll_once};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -22,7 +22,9 @@ const IDLE_TICK: Duration = Duration::from_secs(1);
 const TURN_MS: i64 = 3000;
 /// A fenced broker may still write, and a tombstone has no condition: it must not meet the state that follows a claim.
 const CLAIM_SECONDS: u32 = 300;
-const LEADER_POLL_MS: i64 = 1000;
+const PARTITION_POLL_MS: i64 = 1000;
+/// A job that takes longer goes on beside the next rounds.
+const ROUND_MAX: Duration = Duration::from_secs(1);
 const SCANNED_AT_ONCE: usize = 1000;
 const JOBS_AT_ONCE: usize = 10_000;
 /// A scan is followed by a pause of so many times its duration.
@@ -46,6 +48,7 @@ struct Brokers {
 
 pub(super) async fn run(sessions: &Rc<Sessions>) {
     let mut brokers = Brokers { since: clock::now().wall, ..Brokers::default() };
+    let mut running: Vec<(Key, runtime::Task<()>)> = Vec::new();
     loop {
         let left_ms = sessions.next_due.get().0.saturating_sub(clock::now().wall.0).max(0).unsigned_abs();
         let pause = Duration::from_millis(left_ms).clamp(TICK, IDLE_TICK);
@@ -66,17 +69,30 @@ pub(super) async fn run(sessions: &Rc<Sessions>) {
             continue;
         }
         let began = clock::mono();
-        let jobs = find_jobs(sessions, &brokers).await;
-        let pause = clock::mono().since(began) * PAUSE_FACTOR;
-        let results = join_all(
-            jobs.into_iter()
-                .map(|(key, entry, job)| runtime::spawn(perform(sessions.clone(), key, entry, job)))
-                .collect(),
-        )
-        .await;
-        if !results.is_empty() {
-            sessions.next_due.set(TimestampMs(0));
+        for (key, mut task) in std::mem::take(&mut running) {
+            if poll_once(&mut task).await.is_none() {
+                running.push((key, task));
+            }
         }
+        let jobs = find_jobs(sessions, &brokers, &running.iter().map(|(key, _)| key).collect()).await;
+        let pause = clock::mono().since(began) * PAUSE_FACTOR;
+        let start = |(key, entry, job): (Key, Entry, Job)| {
+            let (sessions, own_key) = (sessions.clone(), key.clone());
+            let task = runtime::spawn(async move {
+                let _ = perform(sessions.clone(), own_key, entry, job).await;
+                sessions.next_due.set(TimestampMs(0));
+            });
+            (key, task)
+        };
+        let mut started = Vec::from_iter(jobs.into_iter().map(start));
+        let _ = within(ROUND_MAX, async {
+            while let Some((_, task)) = started.last_mut() {
+                task.await;
+                started.pop();
+            }
+        })
+        .await;
+        running.append(&mut started);
         runtime::sleep(pause.min(Duration::from_secs(1))).await;
     }
 }
@@ -134,8 +150,8 @@ pub(super) fn jobs_of<'a>(
     })
 }
 
-/// The jobs that are this broker's now. Sets the time of the next one.
-async fn find_jobs(sessions: &Sessions, brokers: &Brokers) -> Vec<(Key, Entry, Job)> {
+/// The jobs that are this broker's now, except for sessions that have one `running`. Sets the time of the next one.
+async fn find_jobs(sessions: &Sessions, brokers: &Brokers, running: &BTreeSet<&Key>) -> Vec<(Key, Entry, Job)> {
     let (mut jobs, mut from, now) = (Vec::new(), None, clock::now().wall);
     let view =
         View { broker: sessions.context.broker_id(), is_alive: &|it| sessions.is_alive(it), dead_since: brokers.since };
@@ -144,13 +160,13 @@ async fn find_jobs(sessions: &Sessions, brokers: &Brokers) -> Vec<(Key, Entry, J
         from = {
             let table = sessions.table.borrow();
             let mut rest = table.after(from.as_ref());
-            for (key, entries) in rest.by_ref().take(SCANNED_AT_ONCE) {
+            for (key, entries) in rest.by_ref().take(SCANNED_AT_ONCE).filter(|(key, _)| !running.contains(key)) {
                 for (entry, job, due) in jobs_of(&view, &table, key, entries) {
                     let turn = brokers.turn(view.broker, entry.value.broker.0);
                     match TimestampMs(due.0.saturating_add(turn * TURN_MS)) {
-                        // It would hold up the other jobs until its timeout.
-                        due if due <= now && job == Job::Advance && awaits_leader(sessions, &entry.value) => {
-                            sessions.next_due.set(TimestampMs(now.0 + LEADER_POLL_MS).min(sessions.next_due.get()));
+                        // Its client would have to wait for its timeout.
+                        due if due <= now && job == Job::Advance && awaits_partition(sessions, &entry.value) => {
+                            sessions.next_due.set(TimestampMs(now.0 + PARTITION_POLL_MS).min(sessions.next_due.get()));
                         }
                         due if due <= now => jobs.push((key.clone(), entry.clone(), job)),
                         due => sessions.next_due.set(due.min(sessions.next_due.get())),
@@ -159,17 +175,17 @@ async fn find_jobs(sessions: &Sessions, brokers: &Brokers) -> Vec<(Key, Entry, J
             }
             rest.next().map(|(key, _)| key.clone())
         };
-        if from.is_none() || jobs.len() >= JOBS_AT_ONCE {
+        if from.is_none() || jobs.len() + running.len() >= JOBS_AT_ONCE {
             return jobs;
         }
         runtime::yield_now().await;
     }
 }
 
-/// Whether the next step is to publish a will, to a partition without a leader.
-fn awaits_leader(sessions: &Sessions, value: &Value) -> bool {
+/// Whether the next step is to publish a will, to a partition that takes no writes.
+fn awaits_partition(sessions: &Sessions, value: &Value) -> bool {
     (value.phase == Phase::Offline || value.content.will_delay_seconds() == Some(0))
-        && sessions.will_lacks_leader(&value.content)
+        && sessions.is_will_unwritable(&value.content)
 }
 
 impl Brokers {

@@ -271,7 +271,7 @@ impl Sessions {
         let is_over = clean_start || value.after(value.content.expiry_seconds) <= now;
         if value.content.will_delay_seconds().is_some_and(|delay| is_over || value.after(delay) <= now) {
             // Waiting would lock the client out, and later the will would follow its new messages.
-            match self.will_lacks_leader(&value.content) {
+            match self.is_will_unwritable(&value.content) {
                 true => self.context.count_dropped(DropReason::WillObsolete, 1),
                 false => self.publish_will(key, id, &value.content).await?,
             }
@@ -316,7 +316,7 @@ impl Sessions {
                 && self.active.borrow().get(&id).is_some_and(|it| !it.revocation.is_revoked())
         };
         if let Some(content) = content.as_mut().filter(|it| it.will_delay_seconds() == Some(0) && is_held())
-            && !self.will_lacks_leader(content)
+            && !self.is_will_unwritable(content)
             && self.publish_will(key, id, content).await.is_ok()
         {
             content.will = None;
@@ -386,8 +386,8 @@ impl Sessions {
         })
     }
 
-    fn will_lacks_leader(&self, content: &Content) -> bool {
-        content.will.as_ref().is_some_and(|will| self.publishing.lacks_leader(&will.message.topic))
+    fn is_will_unwritable(&self, content: &Content) -> bool {
+        content.will.as_ref().is_some_and(|will| self.publishing.is_unwritable(&will.message.topic))
     }
 
     async fn publish_will(&self, key: &Key, id: u64, content: &Content) -> Result<(), Unavailable> {
