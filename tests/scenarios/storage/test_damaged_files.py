@@ -250,12 +250,14 @@ def test_compaction_does_not_hide_a_lost_segment(make_broker, damage):
     wait_for(lambda: offsets(broker, "t") == [3], "compaction goes on", 30)
 
 
-def test_compaction_stops_at_a_wrong_base_offset(make_broker):
+def test_compaction_goes_on_once_a_batch_with_a_wrong_base_offset_is_set_aside(make_broker):
     node = Standalone(broker := make_broker(log_cleaner_backoff_ms=50, **ADMIN).start())
     flip_bit(with_segments(node, "t")[1], 5)
     configure(node, "t", "cleanup.policy", "compact")
-    wait_for(lambda: ("t-0", "compaction") in warnings(broker), "the warning", 30)
-    assert "wrong base offset" in str(health(broker)) and metric(broker, "corelog_log_warnings", kind="compaction") == 1
+    wait_for(lambda: warnings(broker) == [("t-0", "records_lost")], "the warning", 30)
+    assert metric(broker, "corelog_log_warnings", kind="records_lost") == 1
+    assert any(VALUES[1] in file.read_bytes() for file in broker.data.glob("*-stray/**/*") if file.is_file())
+    wait_for(lambda: offsets(broker, "t") == [3], "the damaged log is compacted", 30)
     with_segments(node, "other")
     configure(node, "other", "cleanup.policy", "compact")
     wait_for(lambda: offsets(broker, "other") == [3], "the other log is compacted", 30)
@@ -431,3 +433,13 @@ def test_compaction_merges_no_segments_across_one_that_may_be_put_back(make_brok
     wait_for(lambda: warnings(broker) == [("t-0", "records_lost")], "the warning", 30)
     wait_for(lambda: offsets(broker, "t") == [3], "the damaged log is compacted", 30)
     assert sorted(broker.data.glob("t-0/*.log")) == segments
+
+
+def test_readers_of_an_only_replica_pass_a_batch_with_a_wrong_base_offset(make_broker):
+    node = Standalone(broker := make_broker(**ADMIN).start())
+    segment = with_segments(node, "t")[1]
+    broker.stop()
+    flip_bit(segment, 6)
+    broker.start()
+    assert offsets(broker, "t") == [0, 2, 3]
+    wait_for(lambda: warnings(broker) == [("t-0", "records_lost")], "the warning", 30)

@@ -102,6 +102,7 @@ pub(super) fn load_segments(
         let has_gap = loader.next_base().is_some_and(|next| next > end && Some(next) != loader.last_overflow);
         // The recovery point may be lost.
         let is_gap_known = log.is_only_copy && loader.next_base().is_some_and(|next| log.gaps.is_lost(&(end..next)));
+        let is_gap_known = is_gap_known || (is_short && loader.has_shrunk(base, &found));
         let is_gap_flushed = has_gap && (is_gap_known || !recovery.is_unflushed(loader.next_base()));
         let is_hole = is_gap_flushed && (is_short || checked.cut.is_some());
         // The cut and the new indexes remove the evidence of the hole, so it is recorded first.

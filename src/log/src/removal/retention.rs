@@ -58,6 +58,8 @@ pub struct Age {
     time: SegmentTime,
     is_confirmed: bool,
     is_missing: bool,
+    /// By its own records and file, it is within `retention.ms`.
+    is_recent: bool,
 }
 
 /// Ages to be read from files. Borrows nothing of the log.
@@ -84,8 +86,9 @@ impl AgeLook {
                 None => indexed,
             };
             let is_missing = !fs::exists(&FileKind::Log.path(&self.dir, base));
-            ages.push(Age { base, size, time, is_confirmed, is_missing });
-            if !is_missing && !time.is_short && time.latest() >= self.kept.start {
+            let is_recent = time.latest() >= self.kept.start;
+            ages.push(Age { base, size, time, is_confirmed, is_missing, is_recent });
+            if !is_missing && !time.is_short && is_recent {
                 break;
             }
         }
@@ -128,10 +131,13 @@ impl Log {
     pub fn note_ages(&mut self, ages: &[Age]) {
         for age in ages.iter().rev() {
             let at = self.segment_index(age.base);
-            // Other replicas may have the missing records, and a cut changes the file's time. So they expire with the next
-            // segment at the latest.
-            let limit =
-                self.segments.get(at + 1).and_then(Segment::age).filter(|_| age.is_missing || age.time.is_short);
+            let has_hole = age.is_missing || age.time.is_short;
+            // Timestamps need not rise, so a repair may bring back records that are younger than the next segment.
+            if has_hole && age.is_recent && self.is_damaged() && !self.health().is_full() {
+                continue;
+            }
+            // A cut changes the file's time. So lost records expire with the next segment at the latest.
+            let limit = self.segments.get(at + 1).and_then(Segment::age).filter(|_| has_hole);
             let time = SegmentTime { modified: age.time.modified.map(|it| it.min(limit.unwrap_or(it))), ..age.time };
             let (is_closed, segment) = (at + 1 < self.segments.len(), &mut self.segments[at]);
             if (segment.base, segment.written.size) != (age.base, age.size) {
@@ -310,7 +316,7 @@ mod tests {
             log.roll(now());
             write(&mut log);
             let size = log.segments[log.segment_index(base)].written.size;
-            Age { base, size, time, is_confirmed: true, is_missing }
+            Age { base, size, time, is_confirmed: true, is_missing, is_recent: false }
         });
         log.segments.iter_mut().for_each(|segment| segment.written.max_time.timestamp = TimestampMs::NONE);
         log.note_ages(&ages);

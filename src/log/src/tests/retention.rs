@@ -199,3 +199,17 @@ fn an_old_active_segment_rolls_and_goes_too() {
     let mut log = open(dir.path(), &config(), CLEAN);
     assert_eq!((log.start_offset(), all(&mut log)), (Offset(2), vec![(2, 2)]));
 }
+
+#[test]
+fn a_hole_that_a_repair_may_fill_does_not_expire_with_the_next_segment() {
+    for (is_damaged, segments) in [(true, 0), (false, 2)] {
+        let dir = tempfile::tempdir().unwrap();
+        drop(log_of(dir.path(), &config(), &[4900, 0, 4900]));
+        let mut log = open(dir.path(), &config(), CLEAN);
+        let file = std::fs::File::create(crate::format::files::FileKind::Log.path(log.dir(), Offset(0))).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_millis(NOW_MS as u64 + 4900)).unwrap();
+        std::fs::write(crate::format::files::FileKind::TimeIndex.path(log.dir(), Offset(0)), []).unwrap();
+        log.set_damaged(is_damaged);
+        assert_eq!(judge(&mut log, at(5000)).map_or(0, |it| it.segments), segments);
+    }
+}

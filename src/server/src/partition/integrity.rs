@@ -73,6 +73,8 @@ pub enum Verdict {
     Damaged(String),
     /// Reads fail, as when a file is gone or short. With the reason.
     Unreadable(String),
+    /// Reads fail because of what a file contains, such as a wrong offset. With the reason.
+    Malformed(String),
     /// There is nothing to read, the log changed meanwhile, or the process lacks resources.
     Unknown,
 }
@@ -293,6 +295,9 @@ impl Partition {
         let generation = self.settled_generation().await;
         let verdict = match self.read_and_check(offset).await {
             Ok(verdict) => verdict,
+            Err(ReadError::Io(error)) if error.kind() == std::io::ErrorKind::InvalidData => {
+                Verdict::Malformed(error.to_string())
+            }
             Err(ReadError::Io(error)) if !errno::is_lack_of_resources(&error) => Verdict::Unreadable(error.to_string()),
             Err(ReadError::Io(_) | ReadError::Offline | ReadError::OutOfRange { .. }) => Verdict::Unknown,
         };

@@ -216,16 +216,25 @@ async fn verify(shard: &Rc<Shard>, id: TopicIdPartition, Range { start: offset, 
         Verdict::Intact(next) => return partition.suspect(next..end),
         Verdict::Compacted => return partition.set_gaps(Gaps::Accepted),
         Verdict::Gap(next) => (Some(next), format!("the records from offset {offset} to {next} are missing")),
-        Verdict::Unreadable(_) if is_only_replica(shard, &id) && is_being_copied(shard, &partition, offset).await => {
+        Verdict::Unreadable(_) | Verdict::Malformed(_)
+            if is_only_replica(shard, &id) && is_being_copied(shard, &partition, offset).await =>
+        {
             return partition.suspect(offset..end);
         }
         // No repair will come, and readers could never reach the later records.
-        Verdict::Unreadable(_)
+        Verdict::Unreadable(_) | Verdict::Malformed(_)
             if is_only_replica(shard, &id) && rewrite_incomplete(shard, &partition, offset).await =>
         {
             return partition.suspect(offset.plus(1)..end);
         }
-        Verdict::Damaged(why) | Verdict::Unreadable(why) => {
+        Verdict::Malformed(_)
+            if is_only_replica(shard, &id)
+                && has_damage(&partition, offset).await
+                && rewrite(shard, &partition, vec![offset], None).await =>
+        {
+            return partition.suspect(offset.plus(1)..end);
+        }
+        Verdict::Damaged(why) | Verdict::Unreadable(why) | Verdict::Malformed(why) => {
             (None, format!("{}, from offset {offset}: {why}", partition.file_of(offset).display()))
         }
     };
@@ -255,6 +264,12 @@ async fn verify(shard: &Rc<Shard>, id: TopicIdPartition, Range { start: offset, 
         partition.set_unrepaired(None);
         set_fault(shard, id, name, ReplicaFault::Damaged, cause);
     }
+}
+
+/// Whether the segment has bytes before its next intact batch from `offset` that a rewrite would remove.
+async fn has_damage(partition: &Partition, offset: Offset) -> bool {
+    let segment = partition.with_log(|log| log.repair_segment(offset));
+    partition.disk().run_read(move || segment.read_intact(offset, 1)).await.is_ok_and(|(_, is_damaged)| is_damaged)
 }
 
 /// Where the next intact batch or segment begins, if no intact batch holds `offset`. Reads one segment at most.
