@@ -73,6 +73,8 @@ struct Transaction {
     metadata: Metadata,
     /// The leader epoch of the first record with its producer id; `None` if this coordinator has given the id.
     loaded_id_epoch: Option<LeaderEpoch>,
+    /// The leader epoch of its last record. After the load it stays only for an open transaction from before a recovery.
+    inherited_epoch: Option<LeaderEpoch>,
     /// When its transaction began; what the time out counts from.
     began: Instant,
     /// When it last changed; what its expiry counts from.
@@ -103,6 +105,7 @@ impl Transaction {
         Self {
             metadata,
             loaded_id_epoch: None,
+            inherited_epoch: None,
             began,
             changed,
             pending: None,
@@ -119,6 +122,7 @@ impl Transaction {
             self.began = now;
         }
         self.changed = now;
+        self.inherited_epoch.take_if(|_| to.state != TxnState::Ongoing);
         self.loaded_id_epoch.take_if(|_| to.producer != self.metadata.producer);
         self.metadata = to;
     }
@@ -126,7 +130,11 @@ impl Transaction {
     /// When its transaction has been open for too long; `None` where it may be open for ever, or is not.
     fn times_out(&self) -> Option<Instant> {
         let ends = self.metadata.state == TxnState::Ongoing && self.metadata.timeout_ms != TIMEOUT_NEVER_MS;
-        ends.then(|| self.began.plus_ms(i64::from(self.metadata.timeout_ms)))
+        ends.then(|| match self.inherited_epoch {
+            // The lost history may have aborted it, and its producer's next commit would include it.
+            Some(_) => Instant(0),
+            None => self.began.plus_ms(i64::from(self.metadata.timeout_ms)),
+        })
     }
 }
 

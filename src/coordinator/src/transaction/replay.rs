@@ -1,10 +1,12 @@
 //! Loads and unloads transaction state.
 
 use super::request::Answer;
+use super::state::TxnState;
 use super::{Effects, Step, Transaction, Transactions, records};
 use crate::machine::Unreadable;
 use bytes::Bytes;
 use corelog_base::{ErrorCode, LeaderEpoch, Now, Offset};
+use corelog_metadata::recovery::is_inherited;
 use records::Replayed;
 use std::sync::Arc;
 
@@ -22,7 +24,12 @@ impl Transactions {
             Ok(Replayed::Transaction(id, Some(metadata))) => {
                 let earlier = self.by_id.get(&id).filter(|it| it.metadata.producer == metadata.producer);
                 let loaded_id_epoch = earlier.map_or(Some(epoch), |it| it.loaded_id_epoch);
-                let transaction = Transaction { loaded_id_epoch, ..Transaction::new(&id, metadata, &self.budget, now) };
+                let inherited_epoch = (metadata.state == TxnState::Ongoing).then_some(epoch);
+                let transaction = Transaction {
+                    loaded_id_epoch,
+                    inherited_epoch,
+                    ..Transaction::new(&id, metadata, &self.budget, now)
+                };
                 self.by_id.insert(id, transaction);
             }
             Ok(Replayed::Transaction(id, None)) => drop(self.by_id.remove(&id)),
@@ -35,6 +42,7 @@ impl Transactions {
     /// The log has been read to its end: what is decided is completed, what is open has its time.
     pub(super) fn begin(&mut self, epoch: LeaderEpoch, step: &mut Step) {
         self.epoch = epoch;
+        self.by_id.values_mut().for_each(|it| _ = it.inherited_epoch.take_if(|last| !is_inherited(*last, epoch)));
         let open =
             self.by_id.iter().filter(|(_, it)| it.metadata.state.decision().is_some() || it.times_out().is_some());
         let mut ids: Vec<Arc<str>> = open.map(|(id, _)| id.clone()).collect();

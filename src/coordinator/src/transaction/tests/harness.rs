@@ -181,6 +181,10 @@ impl World {
 
     /// The process ends, and another one reads what is committed.
     pub fn restart(&mut self) {
+        self.restart_in(LeaderEpoch(4));
+    }
+
+    pub fn restart_in(&mut self, epoch: LeaderEpoch) {
         self.machine = Transactions::new(self.numbers.clone());
         self.writing.clear();
         self.markers.clear();
@@ -195,7 +199,7 @@ impl World {
             };
             self.machine.replay(entry, self.now).expect("a record that was written can be read");
         }
-        self.step(|machine, step| machine.loaded(LeaderEpoch(4), step));
+        self.step(|machine, step| machine.loaded(epoch, step));
     }
 }
 

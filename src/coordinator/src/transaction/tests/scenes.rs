@@ -269,6 +269,16 @@ fn a_transaction_from_the_future_has_its_whole_time_after_a_restart_and_no_more(
 }
 
 #[test]
+fn a_transaction_from_before_a_recovery_is_aborted_at_once() {
+    let mut world = world(2);
+    let who = world.init(ID).unwrap();
+    begin(&mut world, who);
+    world.restart_in(corelog_base::LeaderEpoch(corelog_metadata::recovery::EPOCH_STEP));
+    world.tick(2);
+    assert_eq!(world.state(ID), Some(TxnState::PrepareAbort));
+}
+
+#[test]
 fn a_decided_transaction_is_completed_after_a_restart() {
     for commit in [true, false] {
         let mut world = world(2);
