@@ -866,3 +866,27 @@ def test_a_key_pair_that_was_removed_is_named(make_node, root, tmp_path):
     assert '"spring"' not in "".join(as_doctor(node))
     node.broker.restart(**keys("autumn"))
     assert '["spring"] are not configured' in "".join(as_doctor(node))
+
+
+def test_a_restore_names_the_oldest_records_that_a_half_copied_bucket_lacks(make_node, root):
+    node = started(make_node())
+    Topic(node, "t").write(20).wait_until_remote()
+    wait_for_catalog(root, b'"t"')
+    node.broker.kill()
+    for file in next(root.glob("t-*/0")).glob(f"{0:020}-*"):
+        file.unlink()
+    assert "offsets 10 to 19; offsets 0 to 9 are not in the bucket" in as_printed("restore", make_node(), root)
+
+
+def test_an_empty_partition_of_a_recovered_node_takes_writes_while_the_store_is_down(minio, make_node, tmp_path):
+    with Proxy(minio) as proxy:
+        node = started(make_node(**minio.bucket().properties(proxy.port)))
+        topic = Topic(node, "t")
+        assert restore(node, back_up(node, tmp_path / "backup"), "--take-ownership").code == 0
+        same_topic(topic, started(node), 0)
+        wait_for(lambda: "restored=true" not in (node.broker.data / "corelog-remote-owner").read_text(), "the restore is complete")
+        node.broker.stop()
+        proxy.fault = lambda *_: (503, "ServiceUnavailable")
+        topic = same_topic(topic, started(node), 0).write(20)
+        proxy.fault = lambda *_: None
+        topic.wait_until_remote().check_records()

@@ -17,6 +17,8 @@ pub(super) struct RemoteLog {
     /// Offsets whose segments are missing or damaged. The segment before each is recorded as if it reached to its end, so readers
     /// pass it like a gap of compaction, also in Apache Kafka.
     pub holes: Vec<Range<Offset>>,
+    /// Offsets before `start` that the bucket lacks, although it records no deletion of them.
+    pub missing_start: Range<Offset>,
     /// Segments of another history before a missing one. The new cluster does not learn of them, so it does not delete them.
     pub segments_before_gap: usize,
     /// Segments before the log start offset, which the new cluster does not learn of either. They may have been put back.
@@ -119,6 +121,7 @@ impl RemoteLog {
             start,
             end,
             holes,
+            missing_start: log_start..start,
             segments_before_gap: left_out.len() - segments_before_start,
             segments_before_start,
             epoch_max: all_epochs.chain(epochs.latest().map(|latest| latest.epoch)).max().unwrap_or_default(),

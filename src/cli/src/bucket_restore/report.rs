@@ -33,6 +33,14 @@ pub(super) fn describe(plan: &Plan, now: TimestampMs) -> String {
                 true => format!("{name}-{index}: offsets {} to {}", log.start, log.end.plus(-1)),
                 false => format!("{name}-{index}: empty at offset {}, because its records were deleted", log.end),
             };
+            if !log.missing_start.is_empty() {
+                line += &format!(
+                    "; offsets {} to {} are not in the bucket, and no deletion is recorded: unless retention took them, \
+                     complete the bucket before you start the node, and restore again",
+                    log.missing_start.start,
+                    log.missing_start.end.plus(-1)
+                );
+            }
             for hole in &log.holes {
                 line += &format!("; offsets {} to {} are lost, and consumers skip them", hole.start, hole.end.plus(-1));
             }

@@ -29,6 +29,8 @@ pub struct ResumeRequest {
     pub is_restored: bool,
     /// It is empty, in a recovered cluster. The lost history may have had the partition too.
     may_have_predecessor: bool,
+    /// The store has failed, and is compared later.
+    skips_listing: bool,
     topic: Arc<str>,
     is_tiered: bool,
     log_start: Offset,
@@ -46,6 +48,7 @@ impl ResumeRequest {
             end: partition.log_end(),
             is_restored: partition.is_restored(),
             may_have_predecessor: partition.end_offset() == Offset::ZERO && partition.is_inherited(LeaderEpoch(0)),
+            skips_listing: false,
             topic: partition.name.topic.clone(),
             is_tiered: partition.is_tiered(),
             log_start: partition.start_offset(),
@@ -77,6 +80,8 @@ pub struct ResumePoint {
     pub uploaded_epoch: Option<LeaderEpoch>,
     /// Neither tier has the records before it.
     pub log_start: Offset,
+    /// The store did not answer, and is compared before the first upload.
+    pub is_uncompared: bool,
 }
 
 /// On the partition's core.
@@ -88,7 +93,15 @@ pub(in crate::shard) async fn find_resume_point(
         return Ok(ResumePoint::default());
     };
     let end = request.end.offset;
-    let mut point = on_first_core(shard, logs, async move |it| it.find_resume_point(&request).await).await?;
+    let find = on_first_core(shard, logs, async move |it| match it.find_resume_point(&request).await {
+        // As in Kafka, a store that is down keeps no partition from its leader that is not known to have lost records.
+        Err(_) if request.is_overdue && request.may_have_predecessor => {
+            let point = it.find_resume_point(&ResumeRequest { skips_listing: true, ..request }).await?;
+            Ok(ResumePoint { is_uncompared: true, ..point })
+        }
+        found => found,
+    });
+    let mut point = find.await?;
     if let Some(Truncation::StartAfter(prefix)) = &point.truncation {
         verify_before(shard, id, end).await;
         let covers = with_lineage(shard, logs, id, |log, _| log.verified_end() >= log.end_offset());
@@ -143,8 +156,8 @@ impl Metadata {
         let may_be_ahead = |it: &Segment| it.state == SegmentState::CopyStarted && it.end > request.end.offset;
         let is_complete =
             is_caught_up && self.logs.index().segments(id).is_some_and(|it| !it.unfinished().any(may_be_ahead));
-        let is_metadata_enough =
-            is_complete && !request.is_restored && !request.may_have_predecessor && self.logs.ownership.is_settled();
+        let may_lack_history = request.may_have_predecessor || !self.logs.ownership.is_settled();
+        let is_metadata_enough = is_complete && !request.is_restored && (request.skips_listing || !may_lack_history);
         let mut last_unknown = Vec::new();
         if !is_metadata_enough && self.is_own_store().await? {
             let stored = match self.logs.storage.list_segments(&request.topic, id).await {
@@ -207,7 +220,7 @@ impl Metadata {
             }
             _ => None,
         };
-        Ok(ResumePoint { truncation, has_local_records: false, uploaded_epoch, log_start })
+        Ok(ResumePoint { truncation, uploaded_epoch, log_start, ..ResumePoint::default() })
     }
 
     async fn uploaded_last(

@@ -152,6 +152,7 @@ async fn attempt(shard: &Rc<Shard>, id: TopicIdPartition, is_overdue: bool) -> R
         drop(partition);
     }
     let Some(partition) = until_waiting_in(shard, id, epoch).await else { return Ok(()) };
+    partition.set_uncompared(partition.is_uncompared() || point.is_uncompared);
     partition.resume(shard.now().mono);
     if let aborted @ 1.. = partition.abort_transactions_without_marker(shard.now()) {
         let name = &partition.name;
