@@ -90,6 +90,14 @@ impl Fetchers {
             .collect()
     }
 
+    /// The cause of the partition's failed fetches is gone.
+    pub(super) fn reset_backoff(&self, id: TopicIdPartition) {
+        let fetcher_id = self.assigned.borrow().get(&id).map(|(fetcher_id, _)| *fetcher_id);
+        if let Some(fetcher) = fetcher_id.and_then(|it| self.running.borrow().get(&it).cloned()) {
+            fetcher.session.borrow_mut().partition_fetched(id);
+        }
+    }
+
     /// Gives a partition to the fetcher for its leader, or to none where this core does not follow it.
     pub(in crate::shard) fn assign(&self, shard: &Rc<Shard>, id: TopicIdPartition) {
         let Self { running, assigned } = self;

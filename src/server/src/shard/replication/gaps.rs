@@ -24,8 +24,12 @@ const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 pub(super) fn record_gap(shard: Rc<Shard>, partition: Rc<Partition>, fetch: Fetch) {
     let Some(lease) = shard.replicas.leases.try_acquire(partition.id, Job::GapUpdate) else { return };
     runtime::spawn(async move {
-        if !has_unrepaired_gap(&shard, &partition).await && !lease.is_cancelled() {
-            update(&shard, &partition, &lease, |gaps| gaps.note_fetch(&fetch)).await;
+        if !has_unrepaired_gap(&shard, &partition).await
+            && !lease.is_cancelled()
+            && update(&shard, &partition, &lease, |gaps| gaps.note_fetch(&fetch)).await.is_some()
+        {
+            // A leader that compacts more often than the backoff would be ahead of the history at every retry.
+            shard.replication.fetchers.reset_backoff(partition.id);
         }
     })
     .detach();
