@@ -7,8 +7,7 @@ use corelog_base::{BrokerId, ErrorCode};
 use corelog_cluster::balancer::{Balancer, BalancerStatus, Marker, Markers, Report, Reports, State, Step};
 use corelog_cluster::controller::{Decision, LocalNode, Mode, apply_balancer_changes};
 use corelog_config::failover::SESSION_WAIT_MIN;
-use corelog_config::{BalancerConfig, BalancerMode, LiveSettings};
-use corelog_metadata::MetadataImage;
+use corelog_config::{BalancerMode, LiveSettings};
 use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::cell::RefCell;
@@ -58,6 +57,8 @@ impl Balancing {
     async fn balance_while_needed(&self, shard: &Shard) -> Result<(), ErrorCode> {
         let node = LocalNode::of(&shard.shared.config, Mode::Quorum);
         let (mut state, mut asked_all_at) = (Box::<(Balancer, Reports)>::default(), None);
+        // The broker epoch of each whose first report was awaited.
+        let mut awaited = BTreeMap::new();
         loop {
             let reconfigured = self.reconfigured.listen();
             let observed = shard.control.decide(|active, image, at| {
@@ -78,9 +79,18 @@ impl Balancing {
             if asked_all_at.is_none_or(|at| began.since(at) >= config.interval) {
                 self.wanted.replace(image.live_brokers().map(|broker| broker.id).collect());
                 if asked_all_at.replace(began).is_none() {
-                    self.await_first_reports(shard, &image, &config).await;
-                    continue;
+                    self.status.replace(Arc::new(State::Starting.status(&config)));
+                    self.received.take();
                 }
+            }
+            // A plan without a broker that has just started would give its share to the others.
+            let new = image
+                .live_brokers()
+                .filter(|it| it.reports_log_ends() && awaited.insert(it.id, it.epoch) != Some(it.epoch));
+            let unmeasured = Vec::from_iter(new.map(|it| it.id));
+            if !unmeasured.is_empty() {
+                self.await_reports(shard, &unmeasured).await;
+                continue;
             }
             let (received, seen, interval) = (self.received.take(), image.clone(), config.interval);
             let step;
@@ -109,13 +119,11 @@ impl Balancing {
     }
 
     /// Java brokers send none, and neither do older releases. Their replicas are planned by counts.
-    async fn await_first_reports(&self, shard: &Shard, image: &MetadataImage, config: &BalancerConfig) {
-        self.status.replace(Arc::new(State::Starting.status(config)));
-        self.received.take();
+    async fn await_reports(&self, shard: &Shard, brokers: &[BrokerId]) {
+        self.wanted.borrow_mut().extend(brokers);
         let (now, session_ms) = (clock::mono(), shard.shared.config.settings.number("broker.session.timeout.ms"));
         let deadline = now.plus_ms(session_ms).max(now.plus(SESSION_WAIT_MIN));
-        let is_missing =
-            || image.live_brokers().any(|it| it.reports_log_ends() && !self.received.borrow().contains_key(&it.id));
+        let is_missing = || brokers.iter().any(|id| !self.received.borrow().contains_key(id));
         while is_missing() && clock::mono() < deadline {
             runtime::sleep(REPORT_POLL_INTERVAL).await;
         }
