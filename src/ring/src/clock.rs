@@ -81,6 +81,12 @@ pub(crate) fn cpu_of_this_thread() -> u64 {
     nanoseconds(libc::CLOCK_THREAD_CPUTIME_ID)
 }
 
+/// How long the calling thread has been runnable without a CPU. `None` if the kernel does not tell.
+pub(crate) fn cpu_wait_of_this_thread() -> Option<std::time::Duration> {
+    let schedstat = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+    Some(std::time::Duration::from_nanos(schedstat.split(' ').nth(1)?.parse().ok()?))
+}
+
 /// A time of the monotonic clock that one thread writes and others read.
 #[derive(Debug, Default)]
 pub struct SharedInstant(AtomicU64);

@@ -256,9 +256,6 @@ impl Core {
             return;
         }
         self.turns.pause();
-        if let Some(place) = &self.place {
-            place.note_sleep();
-        }
         self.delivered.set(0);
         or_abort(match &self.driver {
             Driver::IoUring(driver) => driver.wait(&self.doorbell, left),

@@ -2,7 +2,7 @@
 //! idle state) costs more than a small request does; so while all cores together need but a part of one CPU, their threads
 //! share it, and a request for another core's partition costs a switch of threads. They spread as soon as they need more.
 //!
-//! They also spread when one of them gets no sleep: beside a busy process it waits for the CPU, and uses little of it.
+//! They also spread when one of them mostly waits for its CPU: beside a busy process it gets little CPU time, however busy it is.
 //! A thread never leaves its NUMA node, where its memory is.
 //!
 //! Nothing wakes up for this: a core looks when it takes a turn anyway, some milliseconds after it last did.
@@ -23,6 +23,10 @@ const SPREAD_ABOVE: f64 = 0.5;
 const PACK_BELOW: f64 = 0.3;
 /// So long the load has to be light before threads are packed.
 const LIGHT_FOR: Duration = Duration::from_secs(1);
+/// Between two readings of a thread's wait for its CPU, which come from procfs.
+const WAIT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// After such a wait the threads stay spread for so long, since the other process is likely to go on.
+const SPREAD_FOR: Duration = Duration::from_secs(10);
 /// A core's load is averaged over about this time.
 const AVERAGED_OVER: Duration = Duration::from_millis(200);
 /// A core that took no turn for so long has nothing to do.
@@ -145,7 +149,7 @@ impl Packing {
     /// Uses all CPUs, until the load has been light for a while.
     fn spread(&self, now: Instant) {
         let Ok(mut watch) = self.watch.try_lock() else { return };
-        watch.light_since = Some(now);
+        watch.light_since = Some(now.plus(SPREAD_FOR));
         self.used.store(self.cpus.len(), Ordering::Relaxed);
     }
 
@@ -169,20 +173,24 @@ pub(crate) struct Place {
     index: usize,
     cpu: Cell<usize>,
     look_at: Cell<Instant>,
-    /// Since the last look.
-    has_slept: Cell<bool>,
+    /// The last reading of the thread's total wait for a CPU, with its time.
+    waited: Cell<(Instant, Duration)>,
 }
 
 impl Place {
     /// For core `index` of `packing`, whose thread is pinned to its own CPU.
     pub(crate) fn new(packing: Arc<Packing>, index: usize) -> Self {
         let cpu = Cell::new(packing.cpus[index]);
-        Self { packing, index, cpu, look_at: Cell::new(Instant(0)), has_slept: Cell::new(true) }
+        Self { packing, index, cpu, look_at: Cell::new(Instant(0)), waited: Cell::default() }
     }
 
-    /// The core has run out of work.
-    pub(crate) fn note_sleep(&self) {
-        self.has_slept.set(true);
+    #[cold]
+    fn check_wait(&self, now: Instant) {
+        let waited = crate::clock::cpu_wait_of_this_thread().unwrap_or_default();
+        let (then, before) = self.waited.replace((now, waited));
+        if waited.saturating_sub(before) * 2 > now.since(then) {
+            self.packing.spread(now);
+        }
     }
 
     /// Called in each turn of the core.
@@ -190,8 +198,8 @@ impl Place {
         if now >= self.look_at.get() {
             self.look_at.set(now.plus(LOOK_EVERY));
             self.packing.look(self.index, crate::clock::cpu_of_this_thread(), now);
-            if !self.has_slept.replace(false) {
-                self.packing.spread(now);
+            if self.packing.packs && now.since(self.waited.get().0) >= WAIT_CHECK_INTERVAL {
+                self.check_wait(now);
             }
         }
         let cpu = self.packing.cpu_of(self.index);
@@ -286,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_core_without_sleep_spreads_all_however_little_cpu_time_it_gets() {
+    fn a_core_that_waits_for_its_cpu_spreads_all_however_little_cpu_time_it_gets() {
         let packing = Packing::on_nodes(&[4, 5], &[0, 0], true);
         let look = |ms: u64| {
             packing.look(1, ms * MS / 10, Instant(ms * MS));
@@ -297,7 +305,7 @@ mod tests {
             packing.spread(Instant(ms * MS));
             assert_eq!(look(ms + 50), 5);
         }
-        assert_eq!(look(6_000), 4);
+        assert_eq!([look(14_000), look(16_000)], [5, 4]);
     }
 
     #[test]

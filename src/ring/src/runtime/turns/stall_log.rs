@@ -34,10 +34,9 @@ pub(super) struct ThreadTimes {
 impl ThreadTimes {
     #[cold]
     pub(super) fn read() -> Self {
-        let schedstat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
         Self {
             cpu: Duration::from_nanos(crate::clock::cpu_of_this_thread()),
-            cpu_wait: schedstat.split(' ').nth(1).and_then(|nanos| nanos.parse().ok()).map(Duration::from_nanos),
+            cpu_wait: crate::clock::cpu_wait_of_this_thread(),
         }
     }
 }
