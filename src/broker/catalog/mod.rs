@@ -60,7 +60,7 @@ impl Writer {
                 return;
             }
             let Some(storage) = self.node.remote_storage().filter(|_| self.node.is_ready()) else { continue };
-            // Health tells why a broker is not the owner.
+            // Health tells why a broker may not write.
             let Some(generation) = self.node.remote_generation() else { continue };
             let Err(error) = self.write(&storage, generation).await else {
                 failures = 0;
@@ -105,7 +105,8 @@ impl Writer {
         let (source, shared, written) = (image.clone(), self.node.shared().clone(), self.cluster.clone());
         let (catalog, changed) = runtime::blocking_in_background(move || {
             let catalog = describe_cluster(&source, &shared);
-            let changed = (written.as_deref() != Some(&catalog)).then(|| catalog::encode(&catalog));
+            let changed = (written.as_deref() != Some(&catalog))
+                .then(|| catalog::encode(&ClusterCatalog { metadata_offset: source.offset().0, ..catalog.clone() }));
             (Arc::new(catalog), changed)
         })
         .await;
@@ -181,6 +182,8 @@ fn describe_cluster(image: &MetadataImage, shared: &SharedServices) -> ClusterCa
     let encoded = records.filter_map(|record| record.encode_for(image.metadata_version()).ok());
     ClusterCatalog {
         cluster_id: shared.identity.cluster_id.to_string(),
+        // Set when it is written: a later offset alone is no change.
+        metadata_offset: 0,
         default_retention: retention.iter().map(|(key, value)| ((*key).to_owned(), value.to_string())).collect(),
         brokers: image.brokers().map(|broker| broker.id.0).collect(),
         next_producer_id: image.producer_ids().map_or(0, |block| block.next.0),

@@ -743,7 +743,7 @@ def test_separate_brokers_that_take_the_store_hold_every_topic_each_time(make_cl
     assert "recovery_hold" not in health(cluster[1])
 
 
-def test_an_aborted_record_whose_marker_is_in_a_missing_segment_stays_aborted(make_node, root):
+def with_old_aborted_record(make_node):
     node = started(make_node(transaction_state_log_num_partitions=1))
     topic = Topic(node, "t", segment_ms=60_000)
     producer = KafkaProducer(bootstrap_servers=node.broker.address, transactional_id="shop")
@@ -752,6 +752,11 @@ def test_an_aborted_record_whose_marker_is_in_a_missing_segment_stays_aborted(ma
     producer.send("t", b"aborted", timestamp_ms=int(time.time() - 3600) * 1000).get(30)
     producer.abort_transaction()
     producer.close()
+    return node, topic
+
+
+def test_an_aborted_record_whose_marker_is_in_a_missing_segment_stays_aborted(make_node, root):
+    node, topic = with_old_aborted_record(make_node)
     topic.wait_for_offset(LATEST, 2)
     for topic.end in (2, 7):
         topic.wait_until_remote().write(5)
@@ -767,14 +772,7 @@ def test_an_aborted_record_whose_marker_is_in_a_missing_segment_stays_aborted(ma
 
 
 def test_an_aborted_record_whose_marker_was_not_uploaded_stays_aborted(make_node, root):
-    node = started(make_node(transaction_state_log_num_partitions=1))
-    topic = Topic(node, "t", segment_ms=60_000)
-    producer = KafkaProducer(bootstrap_servers=node.broker.address, transactional_id="shop")
-    producer.init_transactions()
-    producer.begin_transaction()
-    producer.send("t", b"aborted", timestamp_ms=int(time.time() - 3600) * 1000).get(30)
-    producer.abort_transaction()
-    producer.close()
+    node, topic = with_old_aborted_record(make_node)
     wait_for(lambda: topic.segment_starts(root) == [0], "the record is uploaded without its marker")
     node.broker.stop()
     shutil.rmtree(node.broker.data / "t-0")
@@ -868,14 +866,46 @@ def test_a_key_pair_that_was_removed_is_named(make_node, root, tmp_path):
     assert '["spring"] are not configured' in "".join(as_doctor(node))
 
 
-def test_a_restore_names_the_oldest_records_that_a_half_copied_bucket_lacks(make_node, root):
+def test_the_oldest_records_that_a_half_copied_bucket_lacks_are_named_and_served_once_they_arrive(make_node, root, tmp_path):
     node = started(make_node())
-    Topic(node, "t").write(20).wait_until_remote()
+    topic = Topic(node, "t").write(20).wait_until_remote()
     wait_for_catalog(root, b'"t"')
     node.broker.kill()
-    for file in next(root.glob("t-*/0")).glob(f"{0:020}-*"):
-        file.unlink()
-    assert "offsets 10 to 19; offsets 0 to 9 are not in the bucket" in as_printed("restore", make_node(), root)
+    late = {file: file.rename(tmp_path / file.name) for file in next(root.glob("t-*/0")).glob(f"{0:020}-*")}
+    assert "offsets 10 to 19; offsets 0 to 9 are not in the bucket" in as_printed("restore", node := make_node(), root)
+    wait_for_error(started(node), "from offset 0 to 10")
+    node.broker.stop()
+    [moved.rename(file) for file, moved in late.items()]
+    started(node)
+    wait_for(lambda: health(node.broker)["status"] == "ok", "the segment is found")
+    same_topic(topic, node).check_records()
+
+
+@pytest.mark.parametrize("is_store_down", [False, True])
+def test_a_snapshot_is_noticed_by_the_catalog_although_its_partitions_uploaded_nothing_more(minio, make_node, tmp_path, is_store_down):
+    with Proxy(minio) as proxy:
+        node = started(make_node(**(bucket := minio.bucket()).properties(proxy.port)))
+        topics = [Topic(node, "t").write(20).wait_until_remote(), Topic(node, "local", **LOCAL).write(20)]
+        node.broker.restart(log_initial_task_delay_ms=3_600_000)
+        assert topics[1].configure(retention_ms=1) == 0
+        node.broker.stop()
+        shutil.copytree(node.broker.data, tmp_path / "snapshot")
+        written = []
+        proxy.fault = lambda method, path, *_: written.append(path) if method == "PUT" and "/cluster." in path else None
+        assert started(node) and topics[1].configure(retention_ms=-1) == 0
+        wait_for(lambda: written, "the catalog")
+        node.broker.stop()
+        shutil.rmtree(node.broker.data)
+        (tmp_path / "snapshot").rename(node.broker.data)
+        proxy.fault = lambda *_: (503, "ServiceUnavailable") if is_store_down else None
+        node.broker.start(log_initial_task_delay_ms=0)
+        if is_store_down:
+            wait_for(lambda: "retention waits" in json.dumps(health(node.broker)), "the warning", 120)
+            proxy.fault = lambda *_: None
+        wait_for(lambda: "recovery_hold" in health(node.broker), "the hold")
+        let_retention_run(node, "new", **LOCAL)
+        [same_topic(topic, node).check_records() for topic in topics]
+        assert len(bucket.keys(".log")) == 2
 
 
 def test_an_empty_partition_of_a_recovered_node_takes_writes_while_the_store_is_down(minio, make_node, tmp_path):

@@ -42,7 +42,7 @@ impl Plan {
             let (starts, index) =
                 (catalog.log_starts.get(&last.partition.topic_id.to_string()), last.partition.partition);
             let offset = Offset(starts.and_then(|starts| starts.get(&index)).copied().unwrap_or(0));
-            let log_start = CatalogStart { offset, is_chosen: is_catalog_chosen };
+            let log_start = CatalogStart { offset, is_chosen: is_catalog_chosen, is_known: self.source.is_some() };
             for (end, _) in last_candidates(&segments).iter().filter(|(_, it)| it.segment.id != last.id) {
                 self.notes.push(format!(
                     "{}-{index} also has a history up to offset {}, which was uploaded earlier. It stays in the bucket.",

@@ -94,8 +94,11 @@ pub async fn restore(
         let source = plan.source.as_ref().map(|(id, _)| &**id);
         let node = Restored { config, storage: Ok(storage.clone()), source, may_be_behind: false };
         let owner = node.settle(ownership, progress).await?;
-        // The former owner has gone on uploading or deleting while the bucket was read.
-        if !ownership.read_only && bucket::has_changed(&storage, &segment_ids).await.unwrap_or(true) {
+        let mut logs = plan.topics.values().flat_map(|topic| topic.logs.values());
+        let is_incomplete = logs.any(|log| log.awaits_first_segments());
+        // The former owner may have gone on uploading or deleting while the bucket was read.
+        if !ownership.read_only && (is_incomplete || bucket::has_changed(&storage, &segment_ids).await.unwrap_or(true))
+        {
             mark_as_behind(config)?;
         }
         let steps = format!("{} {owner}", report::next_steps(config, url, &cluster_id));

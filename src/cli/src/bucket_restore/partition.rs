@@ -17,7 +17,7 @@ pub(super) struct RemoteLog {
     /// Offsets whose segments are missing or damaged. The segment before each is recorded as if it reached to its end, so readers
     /// pass it like a gap of compaction, also in Apache Kafka.
     pub holes: Vec<Range<Offset>>,
-    /// Offsets before `start` that the bucket lacks, although it records no deletion of them.
+    /// Offsets before the first segment that the bucket lacks, although it records no deletion of them.
     pub missing_start: Range<Offset>,
     /// Segments of another history before a missing one. The new cluster does not learn of them, so it does not delete them.
     pub segments_before_gap: usize,
@@ -38,6 +38,8 @@ pub(super) struct CatalogStart {
     pub offset: Offset,
     /// The operator has chosen this catalog by its time, so later deletions do not count.
     pub is_chosen: bool,
+    /// There is a catalog, so a later first segment does not show that retention took the earlier ones.
+    pub is_known: bool,
 }
 
 /// The segment with which the log ends. After an unclean election that is not the one with the highest offset.
@@ -78,8 +80,13 @@ impl RemoteLog {
             start,
             end: start,
             epoch_max,
-            ..Self::new(Vec::new(), None, &[], CatalogStart { offset: start, is_chosen: false })
+            ..Self::new(Vec::new(), None, &[], CatalogStart { offset: start, is_chosen: false, is_known: false })
         }
+    }
+
+    /// Whether the log starts before its first segment.
+    pub fn awaits_first_segments(&self) -> bool {
+        self.start < self.missing_start.end
     }
 
     /// `indexes` are those of the [`last_segment`], and `damaged` the segments after it.
@@ -87,7 +94,7 @@ impl RemoteLog {
         mut segments: Vec<SegmentMetadata>,
         indexes: Option<LastIndexes>,
         damaged: &[SegmentMetadata],
-        CatalogStart { offset: log_start, is_chosen: is_start_chosen }: CatalogStart,
+        CatalogStart { offset: log_start, is_chosen: is_start_chosen, is_known }: CatalogStart,
     ) -> Self {
         let LastIndexes { mut epochs, producer_snapshot } = indexes.unwrap_or_else(|| LastIndexes {
             epochs: Epochs::default(),
@@ -104,10 +111,13 @@ impl RemoteLog {
 
         segments.sort_by_key(|segment| (segment.segment.start_offset, segment.end_offset, segment.segment.id));
         let (covered_from, holes) = close_holes(&mut segments, &epochs, log_start..end);
-        let start = covered_from.max(log_start).min(end);
+        let first_stored = covered_from.max(log_start).min(end);
         let segments_before_start = segments.iter().filter(|segment| segment.end_offset < log_start).count();
         // Their epochs must not be used again either.
         let left_out = Vec::from_iter(segments.extract_if(.., |it| it.end_offset < covered_from.max(log_start)));
+        let segments_before_gap = left_out.len() - segments_before_start;
+        // As after a backup's restore, the leader decides whether retention explains them, and else awaits their objects.
+        let start = if is_known && segments_before_gap == 0 { log_start.min(first_stored) } else { first_stored };
         epochs.truncate_from_start(start);
         let producers = snapshot::entries(&producer_snapshot).unwrap_or_default();
         let open = producers.iter().filter(|(_, producer)| producer.txn_first_offset.is_some());
@@ -121,8 +131,8 @@ impl RemoteLog {
             start,
             end,
             holes,
-            missing_start: log_start..start,
-            segments_before_gap: left_out.len() - segments_before_start,
+            missing_start: log_start..first_stored,
+            segments_before_gap,
             segments_before_start,
             epoch_max: all_epochs.chain(epochs.latest().map(|latest| latest.epoch)).max().unwrap_or_default(),
             producer_id_max: producers.iter().map(|(id, _)| id.0).max().unwrap_or(0),
@@ -189,7 +199,12 @@ mod tests {
     fn log(segments: &[(i64, i64, i32)], damaged: &[SegmentMetadata], history: &str, log_start: i64) -> RemoteLog {
         let segments = segments.iter().map(|(start, end, epoch)| segment(*start, *end, *epoch)).collect();
         let indexes = LastIndexes::decode(history.as_bytes(), &snapshot::encode(&Default::default())).unwrap();
-        RemoteLog::new(segments, Some(indexes), damaged, CatalogStart { offset: Offset(log_start), is_chosen: false })
+        RemoteLog::new(
+            segments,
+            Some(indexes),
+            damaged,
+            CatalogStart { offset: Offset(log_start), is_chosen: false, is_known: false },
+        )
     }
 
     fn restored(segments: &[(i64, i64, i32)], history: &str, log_start: i64) -> (i64, i64, usize) {

@@ -29,14 +29,18 @@ pub(super) fn describe(plan: &Plan, now: TimestampMs) -> String {
                 lines.push(format!("{name}-{index}: empty, because no segment is in the bucket"));
                 continue;
             };
-            let mut line = match log.start < log.end {
-                true => format!("{name}-{index}: offsets {} to {}", log.start, log.end.plus(-1)),
+            let first_stored = log.missing_start.end;
+            let mut line = match first_stored < log.end {
+                true => format!("{name}-{index}: offsets {first_stored} to {}", log.end.plus(-1)),
                 false => format!("{name}-{index}: empty at offset {}, because its records were deleted", log.end),
             };
             if !log.missing_start.is_empty() {
+                let remedy = match log.awaits_first_segments() {
+                    true => "put their objects back, and they are served",
+                    false => "complete the bucket before you start the node, and restore again",
+                };
                 line += &format!(
-                    "; offsets {} to {} are not in the bucket, and no deletion is recorded: unless retention took them, \
-                     complete the bucket before you start the node, and restore again",
+                    "; offsets {} to {} are not in the bucket, and no deletion is recorded: unless retention took them, {remedy}",
                     log.missing_start.start,
                     log.missing_start.end.plus(-1)
                 );

@@ -89,6 +89,19 @@ impl Series {
         Ok(last)
     }
 
+    /// The last intact version, without a listing.
+    pub async fn latest(&self, storage: &RemoteStorage) -> Result<Option<Stored<Bytes>>> {
+        let sequence = self.read_last(storage).await?.sequence;
+        let mut latest = None;
+        for slot in [sequence, sequence.wrapping_add(1)].map(|sequence| self.slot_of(sequence)) {
+            match newest(storage, &[self.object(slot)], i64::MAX, &mut Vec::new()).await {
+                Err(error) if error.kind == ErrorKind::Misconfigured => {}
+                read => latest = latest.into_iter().chain(read?).max_by_key(Stored::order),
+            }
+        }
+        Ok(latest)
+    }
+
     fn object(&self, slot: u32) -> String {
         format!("{}{slot}", self.subject.prefix())
     }

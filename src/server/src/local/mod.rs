@@ -99,9 +99,11 @@ impl LocalNode {
         self.shard.shared.remote_logs.get().map(|logs| logs.storage.clone())
     }
 
-    /// The generation in which this broker may change the object store, if its last check found that it may.
+    /// The generation in which this broker may write the store's catalog, if its last check found that it may.
     pub fn remote_generation(&self) -> Option<u32> {
-        self.shard.shared.remote_logs.get()?.ownership.owned_generation()
+        // A new version would replace the evidence.
+        let is_uncompared = self.shard.shared.is_catalog_uncompared.load(Ordering::Relaxed);
+        self.shard.shared.remote_logs.get()?.ownership.owned_generation().filter(|_| !is_uncompared)
     }
 
     /// Shows in health why the catalog in the object store is out of date, until it is called with `None`.

@@ -108,6 +108,7 @@ impl Server {
             refuses_connections: false.into(),
             fill_rates: Default::default(),
             has_deleted_held_records: false.into(),
+            is_catalog_uncompared: false.into(),
             session_renewed: Default::default(),
             last_isolated: Default::default(),
             request_budget: RequestBudget::new(request_memory),

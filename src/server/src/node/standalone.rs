@@ -4,6 +4,7 @@ use super::startup::{self, Startup};
 use super::{Failure, stop};
 use crate::shard::log_dir_moves::cordon_at_start;
 use crate::shard::maintenance::sweep_delegation_tokens;
+use crate::shard::remote::CatalogCheck;
 use crate::shard::replication::until_leaders_resumed;
 use crate::shard::{Ending, Shard, SharedServices, change_metadata};
 use corelog_base::ErrorCode;
@@ -44,6 +45,7 @@ async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     let mut log = log.map_err(|error| Failure(error.to_string()))?;
     record_restore(shard, &mut log).await?;
     let image = Arc::new(log.image().clone());
+    let catalog_check = CatalogCheck::begin(shard, &image);
     shard.metadata_writer.set_log(log);
     keep_missing_partitions(shard, &image, std::mem::take(&mut startup.known_dirs)).await;
     if !startup::open_logs(shard, &image).await {
@@ -53,6 +55,9 @@ async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     shard.metadata_writer.publish(shard, image, delta).await;
     let Some(registered) = register(shard).await else { return Ok(()) };
     registered.map_err(|error| Failure(format!("this broker cannot be registered in the metadata log: {error}")))?;
+    if let Some(check) = catalog_check {
+        check.spawn(shard);
+    }
     cordon_at_start(shard);
     startup.listen(shard).await?;
     // Not in the background: it takes the turn of the metadata writer, which requests wait for.

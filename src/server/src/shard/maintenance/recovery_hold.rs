@@ -25,7 +25,13 @@ pub(in crate::shard) fn held_end(shard: &Shard, partition: &Partition) -> Option
 
 /// Whether retention would delete the last copy of held records. Segments that are verified in the remote tier may go.
 pub(in crate::shard) fn holds_local_segments(shard: &Shard, partition: &Partition) -> bool {
-    held_end(shard, partition).is_some() && !partition.with_log(|log| log.config().tiered.is_some_and(|it| it.copies))
+    (held_end(shard, partition).is_some() || may_be_snapshot(shard))
+        && !partition.with_log(|log| log.config().tiered.is_some_and(|it| it.copies))
+}
+
+/// A hold may still start, for all records.
+fn may_be_snapshot(shard: &Shard) -> bool {
+    shard.shared.is_catalog_uncompared.load(Ordering::Relaxed)
 }
 
 /// Whether retention has to spare the log now. A hold that nobody ends must not fill the disk.
@@ -37,7 +43,9 @@ pub(super) async fn spares(shard: &Shard, partition: &Partition) -> bool {
     if !dir.health().is_full() && !is_about_to_fill(shard, partition, dir.path()).await {
         return true;
     }
-    report_deletion(shard, partition);
+    if held_end(shard, partition).is_some() {
+        report_deletion(shard, partition);
+    }
     false
 }
 
@@ -52,7 +60,7 @@ pub(in crate::shard) fn report_deletion(shard: &Shard, partition: &Partition) {
 /// Waits until a recovery is held while a disk has so little room that the next check of retention may come too late.
 pub(super) async fn until_short_of_room(shard: &Shard) {
     loop {
-        while !shard.with_image(is_held) {
+        while !shard.with_image(is_held) && !may_be_snapshot(shard) {
             shard.image_taken.listen().await;
         }
         runtime::sleep(ROOM_CHECK_INTERVAL).await;

@@ -32,6 +32,7 @@ pub use manager::start_manager;
 pub use offsets::search_both_tiers;
 pub use read::{ReadLimits, read_remote};
 pub(super) use resume::{ResumePoint, ResumeRequest, find_resume_point};
+pub use snapshot_check::CatalogCheck;
 pub(super) use snapshot_check::{end_snapshot_checks, is_snapshot};
 pub use status::{RemoteCounts, RemoteFacts, RemoteSizes, RemoteTopicFacts};
 pub(super) use verify::verify_before;

@@ -1,21 +1,29 @@
 //! Whether an only replica was started from a snapshot of its disk, which no peer can tell.
 //!
 //! A standalone node's metadata is in the same snapshot. So what one of its partitions finds applies to all, once in a process.
+//! The store's catalog tells too, if the lost history has changed a topic or any configuration.
 
 use super::RemoteLogs;
 use super::resume::{ResumeRequest, is_behind_store};
 use crate::shard::{Shard, change_metadata};
-use corelog_base::{Instant, TimestampMs};
+use corelog_base::{Instant, Offset, TimestampMs};
 use corelog_cluster::controller::Decision;
 use corelog_cluster::peer::before;
 use corelog_log_dirs::tiered;
 use corelog_metadata::{MetadataImage, MetadataRecord, recovery};
+use corelog_remote_storage::StorageError;
+use corelog_remote_storage::catalog::{self, ClusterCatalog, Series, Subject};
+use corelog_remote_storage::ownership::READ_ONLY;
+use corelog_ring::runtime;
+use futures_lite::future::or;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::time::Duration;
 
 /// An unchecked start skips between so many leader epochs and twice as many. It stays far below a recovery's jump.
 const UNCHECKED_EPOCHS: i32 = 1000;
+const CATALOG_RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Finding {
@@ -32,10 +40,63 @@ pub(super) struct SnapshotCheck {
     has_ended: AtomicBool,
 }
 
-/// Whether another partition may still find that this node is from a snapshot, whose retention may be out of date.
+/// Whether another partition or the catalog may still show that this node is from a snapshot, whose retention may be out of date.
 pub(super) fn is_pending(shard: &Shard) -> bool {
     let has_ended = |logs: &Arc<RemoteLogs>| logs.snapshot_check.has_ended.load(Ordering::Relaxed);
-    !shard.shared.remote_logs.get().is_some_and(has_ended)
+    !shard.shared.remote_logs.get().is_some_and(has_ended) || shard.shared.is_catalog_uncompared.load(Ordering::Relaxed)
+}
+
+/// Whether the store's catalog is newer than the metadata with which a standalone node has started.
+pub struct CatalogCheck {
+    logs: Arc<RemoteLogs>,
+    series: Series,
+    metadata_offset: Offset,
+}
+
+impl CatalogCheck {
+    /// Before the node changes `image`. Retention waits from now on. `None` for a node that has never owned a store.
+    pub fn begin(shard: &Shard, image: &MetadataImage) -> Option<Self> {
+        let logs = shard.shared.remote_logs.get()?.clone();
+        let generation = logs.ownership.generation().filter(|generation| *generation != READ_ONLY)?;
+        let subject = Subject::Cluster { cluster: catalog::escaped(&shard.shared.identity.cluster_id), generation };
+        shard.shared.is_catalog_uncompared.store(true, Ordering::Relaxed);
+        Some(Self { logs, series: Series::new(subject), metadata_offset: image.offset() })
+    }
+
+    /// Once the node has registered, and so can record a hold.
+    pub fn spawn(self, shard: &Rc<Shard>) {
+        let shard = shard.clone();
+        runtime::spawn(async move { or(shard.until_stopping(), self.run(&shard)).await }).detach();
+    }
+
+    async fn run(self, shard: &Rc<Shard>) {
+        let is_newer = loop {
+            match self.is_catalog_newer().await {
+                Ok(is_newer) => break is_newer,
+                Err(error) => self.logs.set_catalog_error(Some(format!(
+                    "retention waits until the store's catalog shows that this disk is no older snapshot: {error}"
+                ))),
+            }
+            runtime::sleep(CATALOG_RETRY_PAUSE).await;
+        };
+        self.logs.set_catalog_error(None);
+        if is_newer {
+            tracing::warn!(
+                "the store's catalog is newer than this disk, which may be a snapshot. {}",
+                recovery::HOLD_ADVICE
+            );
+            while !record(shard, Finding::Snapshot).await {
+                runtime::sleep(CATALOG_RETRY_PAUSE).await;
+            }
+        }
+        shard.shared.is_catalog_uncompared.store(false, Ordering::Relaxed);
+    }
+
+    async fn is_catalog_newer(&self) -> Result<bool, StorageError> {
+        let Some(latest) = self.series.latest(&self.logs.storage).await? else { return Ok(false) };
+        let parsed = runtime::blocking_in_background(move || latest.parse::<ClusterCatalog>()).await;
+        Ok(parsed.is_ok_and(|catalog| catalog.content.metadata_offset > self.metadata_offset.0))
+    }
 }
 
 /// All partitions of a starting node have been checked, or have run out of time.
@@ -67,15 +128,18 @@ pub(super) async fn record_late_finding(shard: &Rc<Shard>) {
     }
 }
 
-async fn record(shard: &Rc<Shard>, finding: Finding) {
-    let Some(logs) = shard.shared.remote_logs.get().cloned() else { return };
+/// False if the metadata could not be written.
+async fn record(shard: &Rc<Shard>, finding: Finding) -> bool {
+    let Some(logs) = shard.shared.remote_logs.get().cloned() else { return false };
+    let check = logs.clone();
     let change = change_metadata(shard, move |image, at| {
         let is_new = logs.snapshot_check.recorded.fetch_max(finding as u8, Ordering::Relaxed) < finding as u8;
         Decision { records: if is_new { records(image, finding, at.now.wall) } else { Vec::new() }, response: () }
     });
-    if let Err(error) = change.await {
-        tracing::warn!(%error, "cannot skip the leader epochs that a lost history may have used");
-    }
+    let Err(error) = change.await else { return true };
+    check.snapshot_check.recorded.store(0, Ordering::Relaxed);
+    tracing::warn!(%error, "cannot skip the leader epochs that a lost history may have used");
+    false
 }
 
 fn records(image: &MetadataImage, finding: Finding, now: TimestampMs) -> Vec<MetadataRecord> {
