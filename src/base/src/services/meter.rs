@@ -1,5 +1,5 @@
 //! Charges a budget with what a job really allocates, for libraries whose memory cannot be computed in advance.
-//! The program's allocator reports the bytes. A core caches blocks and does not report those, so jobs run off the cores.
+//! The program's allocator reports the bytes.
 
 use crate::state_budget::{Budget, Charge};
 use std::cell::{Cell, RefCell};

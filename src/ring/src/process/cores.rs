@@ -25,17 +25,19 @@ pub(crate) fn run_anywhere_or_on(cores: &[usize], number: usize) {
         return run_on(cpu);
     }
     super::numa::reset_inherited_policy();
-    let mut set = CpuSet::new();
-    for &core in available() {
-        // Out of range cannot be: the kernel named them.
-        let _ = set.set(core);
-    }
-    let _ = sched_setaffinity(Pid::from_raw(0), &set);
+    run_on_any(available().iter().copied());
 }
 
 /// Pins the calling thread to `cpu`. Where that is refused it stays where it is.
 pub(crate) fn run_on(cpu: usize) {
     core_affinity::set_for_current(core_affinity::CoreId { id: cpu });
+}
+
+/// Lets the kernel choose among `cpus` for the calling thread. Where that is refused it stays where it is.
+pub(crate) fn run_on_any(cpus: impl Iterator<Item = usize>) {
+    let mut set = CpuSet::new();
+    cpus.for_each(|cpu| _ = set.set(cpu));
+    _ = sched_setaffinity(Pid::from_raw(0), &set);
 }
 
 /// The calling thread gets about a tenth of a core that others want too, and is taken off it when they wake. For good.

@@ -13,7 +13,7 @@ use crate::runtime::timer::Timers;
 use crate::runtime::turns::Turns;
 use crate::runtime::write_batches::WriteBatches;
 use crate::stats::CoreStats;
-use crate::{Backend, allocator, epoll, uring};
+use crate::{Backend, epoll, uring};
 use corelog_base::Instant;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -102,14 +102,12 @@ impl Core {
             place,
         });
         CORE.set(Some(core.clone()));
-        allocator::set_caching(true);
         Ok(core)
     }
 
     /// Forgets the calling thread's core.
     pub(crate) fn uninstall() {
         drop(CORE.take());
-        allocator::set_caching(false);
     }
 
     /// Runs `f` with the calling thread's core.

@@ -2,8 +2,8 @@
 //! idle state) costs more than a small request does; so while all cores together need but a part of one CPU, their threads
 //! share it, and a request for another core's partition costs a switch of threads. They spread as soon as they need more.
 //!
-//! They also spread when one of them mostly waits for its CPU: beside a busy process it gets little CPU time, however busy it is.
-//! A thread never leaves its NUMA node, where its memory is.
+//! They also spread when one of them waits much for its CPU: beside a busy process it gets little CPU time, however busy it is.
+//! That one is unpinned for a while, so that the kernel can place it. A thread never leaves its NUMA node, where its memory is.
 //!
 //! Nothing wakes up for this: a core looks when it takes a turn anyway, some milliseconds after it last did.
 
@@ -25,7 +25,9 @@ const PACK_BELOW: f64 = 0.3;
 const LIGHT_FOR: Duration = Duration::from_secs(1);
 /// Between two readings of a thread's wait for its CPU, which come from procfs.
 const WAIT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// After such a wait the threads stay spread for so long, since the other process is likely to go on.
+/// A thread that waits for its CPU more than this part of the time has a busy neighbour.
+const WAIT_PART_MAX: f64 = 0.25;
+/// After such a wait the threads stay spread and that one unpinned for so long, since the other process is likely to go on.
 const SPREAD_FOR: Duration = Duration::from_secs(10);
 /// A core's load is averaged over about this time.
 const AVERAGED_OVER: Duration = Duration::from_millis(200);
@@ -171,7 +173,9 @@ impl Packing {
 pub(crate) struct Place {
     packing: Arc<Packing>,
     index: usize,
-    cpu: Cell<usize>,
+    /// `None` while it is unpinned.
+    cpu: Cell<Option<usize>>,
+    unpinned_until: Cell<Instant>,
     look_at: Cell<Instant>,
     /// The last reading of the thread's total wait for a CPU, with its time.
     waited: Cell<(Instant, Duration)>,
@@ -180,17 +184,21 @@ pub(crate) struct Place {
 impl Place {
     /// For core `index` of `packing`, whose thread is pinned to its own CPU.
     pub(crate) fn new(packing: Arc<Packing>, index: usize) -> Self {
-        let cpu = Cell::new(packing.cpus[index]);
-        Self { packing, index, cpu, look_at: Cell::new(Instant(0)), waited: Cell::default() }
+        let (cpu, unpinned_until) = (Cell::new(Some(packing.cpus[index])), Cell::default());
+        Self { packing, index, cpu, unpinned_until, look_at: Cell::new(Instant(0)), waited: Cell::default() }
     }
 
     #[cold]
-    fn check_wait(&self, now: Instant) {
-        let waited = crate::clock::cpu_wait_of_this_thread().unwrap_or_default();
+    fn note_wait(&self, waited: Duration, now: Instant) {
         let (then, before) = self.waited.replace((now, waited));
-        if waited.saturating_sub(before) * 2 > now.since(then) {
+        if waited.saturating_sub(before) > now.since(then).mul_f64(WAIT_PART_MAX) {
             self.packing.spread(now);
+            self.unpinned_until.set(now.plus(SPREAD_FOR));
         }
+    }
+
+    fn wanted_cpu(&self, now: Instant) -> Option<usize> {
+        (now >= self.unpinned_until.get()).then(|| self.packing.cpu_of(self.index))
     }
 
     /// Called in each turn of the core.
@@ -199,12 +207,15 @@ impl Place {
             self.look_at.set(now.plus(LOOK_EVERY));
             self.packing.look(self.index, crate::clock::cpu_of_this_thread(), now);
             if self.packing.packs && now.since(self.waited.get().0) >= WAIT_CHECK_INTERVAL {
-                self.check_wait(now);
+                self.note_wait(crate::clock::cpu_wait_of_this_thread().unwrap_or_default(), now);
             }
         }
-        let cpu = self.packing.cpu_of(self.index);
+        let cpu = self.wanted_cpu(now);
         if cpu != self.cpu.replace(cpu) {
-            cores::run_on(cpu);
+            match cpu {
+                Some(cpu) => cores::run_on(cpu),
+                None => cores::run_on_any(self.packing.neighbours[self.index].iter().map(|it| self.packing.cpus[*it])),
+            }
         }
     }
 
@@ -215,7 +226,7 @@ impl Place {
 
     /// The CPU it runs on.
     pub(crate) fn cpu(&self) -> usize {
-        nix::sched::sched_getcpu().unwrap_or(self.cpu.get())
+        nix::sched::sched_getcpu().unwrap_or_else(|_| self.packing.cpu_of(self.index))
     }
 }
 
@@ -306,6 +317,17 @@ mod tests {
             assert_eq!(look(ms + 50), 5);
         }
         assert_eq!([look(14_000), look(16_000)], [5, 4]);
+    }
+
+    #[test]
+    fn a_thread_is_unpinned_while_it_waits_for_its_cpu_and_for_a_while_afterwards() {
+        let place = Place::new(Arc::new(Packing::on_nodes(&[4, 5], &[0, 0], true)), 1);
+        let cpu_after = |(ms, waited_ms)| {
+            place.note_wait(Duration::from_millis(waited_ms), Instant(ms * MS));
+            place.wanted_cpu(Instant(ms * MS))
+        };
+        let readings = [(1000, 0), (1200, 40), (1400, 100), (11_000, 110), (11_500, 110)];
+        assert_eq!(readings.map(cpu_after), [Some(5), Some(5), None, None, Some(5)]);
     }
 
     #[test]

@@ -184,7 +184,7 @@ async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
         },
         fetch_sessions: shard.fetch_sessions.borrow().used_and_slots(),
         fetch_session_evictions: shard.fetch_sessions.borrow().evictions(),
-        waiting_fetches: shard.waits.counts().0,
+        waiting_fetches: shard.fetch_watches.waiting(),
         partitions,
         replicas,
         replication_counts: shard.replication.stats.clone(),

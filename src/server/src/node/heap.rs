@@ -1,8 +1,6 @@
 //! Returns free heap pages to the kernel after the node has grown, for instance by many new replicas.
 
-use crate::shard::{Shard, all_cores};
 use corelog_ring::{allocator, runtime};
-use std::rc::Rc;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -10,16 +8,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const GROWTH_BYTES_MIN: u64 = 32 << 20;
 
 /// Releases what opening the logs has left free, and again after each growth, for ever.
-pub(super) async fn release_after_growth(shard: Rc<Shard>) {
+pub(super) async fn release_after_growth() {
     allocator::release_free_memory().await;
     let Some(resident) = allocator::resident_bytes() else { return };
     let mut growth = Growth::new(resident);
     loop {
         runtime::sleep(CHECK_INTERVAL).await;
         if allocator::resident_bytes().is_some_and(|resident| growth.has_ended(resident)) {
-            for core in all_cores(&shard) {
-                _ = shard.call(core, |_| async { allocator::clear_cache() }).await;
-            }
             allocator::release_free_memory().await;
         }
     }

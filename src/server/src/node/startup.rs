@@ -160,7 +160,7 @@ impl Startup {
         shard.maintenance.cleaner.start(shard);
         runtime::spawn_background(stray_logs::watch(shard.clone())).detach();
         remote::start_manager(shard);
-        runtime::spawn_background(heap::release_after_growth(shard.clone())).detach();
+        runtime::spawn_background(heap::release_after_growth()).detach();
         Ok(())
     }
 

@@ -1,6 +1,6 @@
-//! Tells a consumer's fetch which of its partitions changed, on whichever core they are.
+//! Tells a waiting fetch that its partitions have changed, on whichever core they are.
 //!
-//! A partition is registered under a slot, and reports that slot once. A fetch session keeps its watch between requests.
+//! A partition is registered under a slot, and reports once. A session keeps its watch between requests.
 
 use super::{Shard, ShardIndex};
 use crate::partition::Watch;
@@ -10,28 +10,50 @@ use corelog_ring::runtime;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
-/// Names a watch on all cores: the core of its fetch, and a number there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct WatchId(ShardIndex, u64);
+/// What a fetch learns of a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Report {
+    /// The partitions' slots: a consumer's fetch has its partitions on its own core.
+    Slots,
+    /// Only the index of their core, which keeps the slots: so do followers' sessions and share fetches.
+    Cores,
+}
 
-/// What other cores have reported to one watch.
+/// Names a watch on all cores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct WatchId {
+    home: ShardIndex,
+    number: u64,
+    report: Report,
+}
+
+/// What has been reported to one watch through its id.
 struct Inbox {
-    slots: RefCell<Vec<usize>>,
+    reported: RefCell<Vec<usize>>,
     changed: Rc<Event>,
 }
 
-/// The watches that cross cores, as one core knows them.
+impl Inbox {
+    fn add(&self, reported: &[usize]) {
+        self.reported.borrow_mut().extend_from_slice(reported);
+        self.changed.notify();
+    }
+}
+
+/// The watches that have an id, as one core knows them.
 #[derive(Default)]
-pub(super) struct FetchWatches {
+pub struct FetchWatches {
+    /// Of this core's fetches.
     inboxes: RefCell<IdMap<WatchId, Rc<Inbox>>>,
-    of_other_cores: RefCell<IdMap<WatchId, Rc<Watch>>>,
+    /// On this core's partitions.
+    registered: RefCell<IdMap<WatchId, Rc<Watch>>>,
     next: Cell<u64>,
     waiting: Cell<usize>,
 }
 
 impl FetchWatches {
     /// How many fetches of this core wait.
-    pub(super) fn waiting(&self) -> usize {
+    pub fn waiting(&self) -> usize {
         self.waiting.get()
     }
 }
@@ -39,40 +61,47 @@ impl FetchWatches {
 /// See the module. Dropping it ends all its registrations.
 pub struct FetchWatch {
     shard: Weak<Shard>,
+    report: Report,
     changed: Rc<Event>,
     local: Rc<Watch>,
-    /// Made for the first partition on another core.
-    remote: Option<(WatchId, Rc<Inbox>)>,
-    other_cores: Vec<ShardIndex>,
+    /// Made on demand: most consumers have all their partitions on their own core.
+    named: Option<(WatchId, Rc<Inbox>)>,
+    owners: Vec<ShardIndex>,
     registrations: usize,
 }
 
 impl FetchWatch {
     /// A watch without partitions, for a fetch on `shard`.
-    pub fn new(shard: &Rc<Shard>) -> Self {
+    pub fn new(shard: &Rc<Shard>, report: Report) -> Self {
         let changed = Rc::new(Event::default());
         let local = Watch::notifying(changed.clone());
-        Self { shard: Rc::downgrade(shard), changed, local, remote: None, other_cores: Vec::new(), registrations: 0 }
+        Self { shard: Rc::downgrade(shard), report, changed, local, named: None, owners: Vec::new(), registrations: 0 }
     }
 
-    /// What partitions of the fetch's own core are registered with.
+    /// What partitions of the fetch's own core are registered with, for [`Report::Slots`].
     pub fn local(&self) -> &Rc<Watch> {
         &self.local
     }
 
     /// What to send to `owner`, for [`WatchId::on`].
     pub fn id_for(&mut self, shard: &Shard, owner: ShardIndex) -> WatchId {
-        if !self.other_cores.contains(&owner) {
-            self.other_cores.push(owner);
+        if !self.owners.contains(&owner) {
+            self.owners.push(owner);
         }
-        let watches = &shard.waits.fetch_watches;
+        self.id(shard)
+    }
+
+    /// The same for a caller that calls [`WatchId::end_on`] on each owner itself.
+    pub(super) fn id(&mut self, shard: &Shard) -> WatchId {
+        let watches = &shard.fetch_watches;
         let new = || {
-            let id = WatchId(shard.index, watches.next.replace(watches.next.get() + 1));
-            let inbox = Rc::new(Inbox { slots: RefCell::default(), changed: self.changed.clone() });
+            let number = watches.next.replace(watches.next.get() + 1);
+            let id = WatchId { home: shard.index, number, report: self.report };
+            let inbox = Rc::new(Inbox { reported: RefCell::default(), changed: self.changed.clone() });
             watches.inboxes.borrow_mut().insert(id, inbox.clone());
             (id, inbox)
         };
-        self.remote.get_or_insert_with(new).0
+        self.named.get_or_insert_with(new).0
     }
 
     /// Counts a partition that is about to be registered.
@@ -85,23 +114,23 @@ impl FetchWatch {
         self.registrations
     }
 
-    /// The slots that have reported since the last call.
+    /// The slots or cores that have reported since the last call.
     pub fn take_changed(&mut self) -> Vec<usize> {
-        let mut slots = self.local.take_changed();
-        if let Some((_, inbox)) = &self.remote {
-            slots.append(&mut inbox.slots.borrow_mut());
+        let mut reported = self.local.take_changed();
+        if let Some((_, inbox)) = &self.named {
+            reported.append(&mut inbox.reported.borrow_mut());
         }
-        self.registrations = self.registrations.saturating_sub(slots.len());
-        slots
+        self.registrations = self.registrations.saturating_sub(reported.len());
+        reported
     }
 
     /// The same, but waits for the first. Can be cancelled without losing one.
     pub async fn changed(&mut self, shard: &Shard) -> Vec<usize> {
-        let _waiting = Waiting::count(&shard.waits.fetch_watches.waiting);
+        let _waiting = Waiting::count(&shard.fetch_watches.waiting);
         loop {
-            let slots = self.take_changed();
-            if !slots.is_empty() {
-                return slots;
+            let reported = self.take_changed();
+            if !reported.is_empty() {
+                return reported;
             }
             self.changed.listen().await;
         }
@@ -110,12 +139,12 @@ impl FetchWatch {
 
 impl Drop for FetchWatch {
     fn drop(&mut self) {
-        let Some((id, shard)) = self.remote.as_ref().and_then(|(id, _)| Some((*id, self.shard.upgrade()?))) else {
+        let Some((id, shard)) = self.named.as_ref().and_then(|(id, _)| Some((*id, self.shard.upgrade()?))) else {
             return;
         };
-        shard.waits.fetch_watches.inboxes.borrow_mut().remove(&id);
-        for &core in &self.other_cores {
-            shard.post(core, move |owner| drop(owner.waits.fetch_watches.of_other_cores.borrow_mut().remove(&id)));
+        shard.fetch_watches.inboxes.borrow_mut().remove(&id);
+        for &core in &self.owners {
+            if core == shard.index { id.end_on(&shard) } else { shard.post(core, move |owner| id.end_on(owner)) }
         }
     }
 }
@@ -141,26 +170,37 @@ impl WatchId {
     pub fn on(self, owner: &Rc<Shard>) -> Rc<Watch> {
         let new = || {
             let owner = Rc::downgrade(owner);
-            Watch::new(move || {
-                if let Some(owner) = owner.upgrade() {
-                    runtime::spawn(self.report(owner)).detach();
+            Watch::new(move || match (owner.upgrade(), self.report) {
+                (None, _) => {}
+                (Some(owner), Report::Slots) => runtime::spawn(self.report_slots(owner)).detach(),
+                (Some(owner), Report::Cores) if owner.index == self.home => self.deliver(&owner, &[owner.index.0]),
+                (Some(owner), Report::Cores) => {
+                    let core = owner.index.0;
+                    owner.post(self.home, move |home| self.deliver(home, &[core]));
                 }
             })
         };
-        owner.waits.fetch_watches.of_other_cores.borrow_mut().entry(self).or_insert_with(new).clone()
+        owner.fetch_watches.registered.borrow_mut().entry(self).or_insert_with(new).clone()
     }
 
-    async fn report(self, owner: Rc<Shard>) {
+    /// Ends the registrations of `owner`'s partitions.
+    pub(super) fn end_on(self, owner: &Shard) {
+        owner.fetch_watches.registered.borrow_mut().remove(&self);
+    }
+
+    async fn report_slots(self, owner: Rc<Shard>) {
         // A new task is polled at once. All partitions that change in this turn should share one message.
         runtime::let_others_run().await;
-        let slots = owner.waits.fetch_watches.of_other_cores.borrow().get(&self).map(|watch| watch.take_changed());
-        let Some(mut slots) = slots else { return };
-        owner.post(self.0, move |home| {
-            let inbox = home.waits.fetch_watches.inboxes.borrow().get(&self).cloned();
-            if let Some(inbox) = inbox {
-                inbox.slots.borrow_mut().append(&mut slots);
-                inbox.changed.notify();
-            }
-        });
+        let slots = owner.fetch_watches.registered.borrow().get(&self).map(|watch| watch.take_changed());
+        if let Some(slots) = slots {
+            owner.post(self.home, move |home| self.deliver(home, &slots));
+        }
+    }
+
+    fn deliver(self, home: &Shard, reported: &[usize]) {
+        let inbox = home.fetch_watches.inboxes.borrow().get(&self).cloned();
+        if let Some(inbox) = inbox {
+            inbox.add(reported);
+        }
     }
 }

@@ -43,7 +43,6 @@ pub mod share;
 mod slots;
 mod stats;
 mod stop;
-mod waits;
 
 pub use calls::{CallFuture, Job, ShardStopped, all_cores, call_all, post_all};
 pub use changes::{CONTROLLER, Circumstances, change_metadata};
@@ -64,7 +63,6 @@ pub use services::{Endpoint, Identity, SharedServices};
 pub use share::ShareFacts;
 pub use slots::Slots;
 pub use stats::{ApiStats, Counted, Fetches, Produces, RequestKind, RequestTimes, ShardStats};
-pub use waits::{ChangedShards, FetchWait};
 
 use crate::telemetry::{Telemetry, TelemetryConfig};
 use corelog_base::Now;
@@ -123,7 +121,7 @@ pub(crate) struct Shard {
     /// Reads from the remote tier.
     pub remote: remote::Remote,
     /// Fetches that wait for records.
-    pub waits: waits::Waits,
+    pub fetch_watches: fetch_watch::FetchWatches,
     /// The group, transaction and share coordinators of this core.
     pub coordinators: coordination::coordinators::Coordinators,
     /// Share partitions of this core, and share sessions opened on it.
@@ -189,7 +187,7 @@ impl Shard {
             maintenance: maintenance::Maintenance::default(),
             replication: replication::Replication::default(),
             remote: remote::Remote::default(),
-            waits: waits::Waits::default(),
+            fetch_watches: Default::default(),
             coordinators: coordination::coordinators::Coordinators::default(),
             share_queues: share::ShareQueues::new(index, share_sessions, share_budget),
             fetch_sessions: RefCell::new(SessionCache::new(index, session_locations, fetch_sessions, fetch_budget)),

@@ -73,13 +73,13 @@ impl CatalogCheck {
         let is_newer = loop {
             match self.is_catalog_newer().await {
                 Ok(is_newer) => break is_newer,
-                Err(error) => self.logs.set_catalog_error(Some(format!(
+                Err(error) => self.logs.set_retention_error(Some(format!(
                     "retention waits until the store's catalog shows that this disk is no older snapshot: {error}"
                 ))),
             }
             runtime::sleep(CATALOG_RETRY_PAUSE).await;
         };
-        self.logs.set_catalog_error(None);
+        self.logs.set_retention_error(None);
         if is_newer {
             tracing::warn!(
                 "the store's catalog is newer than this disk, which may be a snapshot. {}",

@@ -103,6 +103,7 @@ struct State {
     task_error: Option<String>,
     read_error: Option<(Instant, Place, String)>,
     catalog_error: Option<String>,
+    retention_error: Option<String>,
     resume_error: Option<(TopicIdPartition, String)>,
     read_times: Histogram,
 }
@@ -171,6 +172,11 @@ impl RemoteLogs {
         self.status.state().catalog_error = error;
     }
 
+    /// Why the retention of all topics waits for the store, if it does.
+    pub(super) fn set_retention_error(&self, error: Option<String>) {
+        self.status.state().retention_error = error;
+    }
+
     /// Why a new leader still waits for the remote tier, if it does. Only the latest such partition is shown.
     pub(in crate::shard) fn set_resume_error(&self, id: TopicIdPartition, error: Option<String>) {
         let shown = &mut self.status.state().resume_error;
@@ -193,7 +199,7 @@ impl RemoteLogs {
         let (is_read_only, owner_error) = (self.ownership.is_read_only(), self.ownership.error());
         let first =
             state.resume_error.as_ref().map(|(_, error)| error).or(owner_error.as_ref().filter(|_| is_read_only));
-        let error = first.or(error).or(owner_error.as_ref());
+        let error = first.or(state.retention_error.as_ref()).or(error).or(owner_error.as_ref());
         RemoteFacts {
             is_read_only,
             location,

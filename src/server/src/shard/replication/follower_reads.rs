@@ -7,6 +7,7 @@
 use super::throttles::Side;
 use super::{is_on_lost_disk, may_join_isr};
 use crate::partition::{Fetched, PREFETCHED_MAX, Partition, ReadAsk, Reader, Watch};
+use crate::shard::fetch_watch::WatchId;
 use crate::shard::maintenance::index_repair::repair_damaged_indexes;
 use crate::shard::maintenance::open_files::files_are_scarce;
 use crate::shard::maintenance::tombstones::compaction_of;
@@ -26,7 +27,7 @@ use std::rc::Rc;
 const UNKNOWN_PARTITIONS_MAX: usize = 10_000;
 
 /// The core of the connection, and the number of the session's wait there.
-pub(super) type SessionKey = (ShardIndex, u64);
+pub(super) type SessionKey = WatchId;
 
 /// What holds for all partitions of a request.
 #[derive(Clone, Copy)]
@@ -359,7 +360,7 @@ pub(super) fn read_for_session(
     updates: Vec<PartitionUpdate>,
     round: Round,
 ) -> impl Future<Output = RoundResult> {
-    let new = || Rc::new(Session { watch: shard.waits.watch_for(&shard, key.0, key.1), entries: RefCell::default() });
+    let new = || Rc::new(Session { watch: key.on(&shard), entries: RefCell::default() });
     let session = shard.replication.sessions.0.borrow_mut().entry(key).or_insert_with(new).clone();
     async move {
         let (mut entries, mut result) = (session.entries.take(), RoundResult::default());

@@ -9,8 +9,8 @@ use super::follower_reads::{
     FollowerRequest, PartitionResult, PartitionUpdate, Round, RoundResult, SessionKey, read_for_session,
 };
 use crate::shard::fetch_session::next_epoch;
+use crate::shard::fetch_watch::{FetchWatch, Report};
 use crate::shard::placement::locations::Owners;
-use crate::shard::waits::{ChangedShards, FetchWait};
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::local::join_all;
 use corelog_base::{Instant, TopicIdPartition};
@@ -76,7 +76,7 @@ pub struct FollowerSession {
     pub pipeline: Option<Rc<FollowerPipeline>>,
     shard: Rc<Shard>,
     key: SessionKey,
-    wait: Rc<FetchWait>,
+    watch: FetchWatch,
     owners: BTreeMap<ShardIndex, Owner>,
     /// The table that assigned its partitions to `owners`. After a move it is out of date until the next round.
     placed_by: Arc<Owners>,
@@ -87,8 +87,8 @@ pub struct FollowerSession {
 impl FollowerSession {
     /// A session without partitions.
     pub fn new(shard: &Rc<Shard>, id: i32, is_pipelined: bool) -> Self {
-        let (number, wait) = shard.waits.begin();
-        let (key, owners) = ((shard.index, number), BTreeMap::new());
+        let mut watch = FetchWatch::new(shard, Report::Cores);
+        let (key, owners) = (watch.id(shard), BTreeMap::new());
         let placed_by = shard.placement.locations.owners();
         Self {
             id,
@@ -96,7 +96,7 @@ impl FollowerSession {
             pipeline: is_pipelined.then(|| Rc::new(FollowerPipeline::new(id))),
             shard: shard.clone(),
             key,
-            wait,
+            watch,
             owners,
             placed_by,
             refreshed_at: None,
@@ -149,7 +149,7 @@ impl FollowerSession {
         let key = self.key;
         let leave = move |shard: &Rc<Shard>| {
             shard.replication.sessions.remove(key);
-            shard.waits.remove_watch(key);
+            key.end_on(shard);
         };
         // At once on this core: the next round may bring other partitions, and would come before a job in the mailbox.
         if owner == self.shard.index { leave(&self.shard) } else { self.shard.post(owner, leave) }
@@ -177,7 +177,7 @@ impl FollowerSession {
             self.refreshed_at = Some(request.received);
         }
         let mut results = Results::new();
-        let mut changed = self.wait.take_changed();
+        let mut changed = self.watch.take_changed();
         let mut now = request.received;
         let (shard, pipeline) = (self.shard.clone(), self.pipeline.clone());
         loop {
@@ -197,7 +197,7 @@ impl FollowerSession {
                 self.high_watermarks_due = now.plus(HIGH_WATERMARK_INTERVAL);
             }
             for (core, owner) in &mut self.owners {
-                owner.due |= refresh || changed.contains(core) || (sends_high_watermarks && owner.has_deferred);
+                owner.due |= refresh || changed.contains(&core.0) || (sends_high_watermarks && owner.has_deferred);
             }
             let cores = self.owners.values().filter(|owner| owner.due).count().max(1) as u32;
             let round = Round {
@@ -220,9 +220,9 @@ impl FollowerSession {
                     Some(arrived) => or(arrived, moved_or_expired).await,
                     None => moved_or_expired.await,
                 }
-                ChangedShards::new()
+                Vec::new()
             };
-            changed = or(self.wait.changed(), other_event).await;
+            changed = or(self.watch.changed(&shard), other_event).await;
             (refresh, now) = (false, clock::mono());
         }
     }
@@ -262,7 +262,6 @@ impl FollowerSession {
 
 impl Drop for FollowerSession {
     fn drop(&mut self) {
-        self.shard.waits.end(&self.shard, self.key.1, &[]);
         self.owners.keys().for_each(|owner| self.leave(*owner));
     }
 }

@@ -4,7 +4,7 @@ use super::plan::Plan;
 use super::reader;
 use crate::api::RequestContext;
 use crate::shard::fetch_session::{ReadConditions, SessionWatch};
-use crate::shard::fetch_watch::FetchWatch;
+use crate::shard::fetch_watch::{FetchWatch, Report};
 use corelog_protocol::messages::extended::FetchRequest;
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ pub fn take_watch(ctx: &RequestContext, request: &FetchRequest, plan: &mut Plan)
 
 fn new_watch(ctx: &RequestContext, request: &FetchRequest) -> SessionWatch {
     SessionWatch {
-        watch: FetchWatch::new(&ctx.shard),
+        watch: FetchWatch::new(&ctx.shard, Report::Slots),
         conditions: conditions(ctx, request),
         refreshed_at: ctx.now.mono,
     }

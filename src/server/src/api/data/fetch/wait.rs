@@ -7,7 +7,7 @@ use crate::api::RequestContext;
 use crate::api::pace::Pace;
 use crate::partition::{ConsumerAsk, Fetched, PREFETCHED_MAX, Partition, ReadAsk, Reader, Watch};
 use crate::router::{self, Item, Share};
-use crate::shard::fetch_watch::FetchWatch;
+use crate::shard::fetch_watch::{FetchWatch, Report};
 use crate::shard::maintenance::{files_are_scarce, repair_damaged_indexes};
 use crate::shard::remote::{ReadLimits, read_remote};
 use crate::shard::replication::current_leader;
@@ -51,7 +51,7 @@ pub async fn run(ctx: &RequestContext, plan: &mut Plan, mut watch: Option<&mut F
         }
     }
     let mut own = None;
-    let watch = watch.take().unwrap_or_else(|| own.insert(FetchWatch::new(shard)));
+    let watch = watch.take().unwrap_or_else(|| own.insert(FetchWatch::new(shard, Report::Slots)));
     read(ctx, plan, None, Some(watch), limits).await;
     while let Some(deadline) = wait_until(ctx, plan, limits, at_once) {
         let now = clock::mono();

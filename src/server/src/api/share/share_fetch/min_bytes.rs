@@ -1,9 +1,10 @@
 //! The wait of a share fetch for its `min_bytes`. It holds no records meanwhile, so other members can have them.
 
-use super::rounds::{EndWait, has_moved, until_changed};
+use super::rounds::{has_moved, until_changed};
 use crate::router::Share;
+use crate::shard::Shard;
+use crate::shard::fetch_watch::{FetchWatch, Report};
 use crate::shard::share::{Measure, ShareAsk, ShareError, available_bytes};
-use crate::shard::{Shard, ShardIndex};
 use corelog_base::Instant;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,20 +19,19 @@ pub async fn wait(
     max_bytes: u32,
     deadline: Instant,
 ) -> Result<(), (usize, ShareError)> {
-    let (home, (id, wait)) = (shard.index, shard.waits.begin());
-    let owners: Vec<ShardIndex> = shares.iter().map(|share| share.owner).collect();
-    let _ended = EndWait { shard, id, owners: &owners };
-    let (mut measure, mut changed) = (Measure::All, wait.take_changed());
+    let mut watch = FetchWatch::new(shard, Report::Cores);
+    let (mut measure, mut changed) = (Measure::All, Vec::new());
     let (mut by_slot, mut total) = (BTreeMap::new(), 0);
     while !shares.is_empty() && shard.now().mono < deadline {
         let mut is_enough = false;
-        for share in shares.iter().filter(|share| measure == Measure::All || changed.contains(&share.owner)) {
+        for share in shares.iter().filter(|share| measure == Measure::All || changed.contains(&share.owner.0)) {
             if has_moved(shard, share).await {
                 return Ok(());
             }
             let (ask, items) = (ask.clone(), share.items.iter().map(|item| (item.slot, item.id)).collect());
+            let id = watch.id_for(shard, share.owner);
             let call = shard.call(share.owner, move |owner| {
-                let watch = owner.waits.watch_for(&owner, home, id);
+                let watch = id.on(&owner);
                 available_bytes(owner, ask, items, measure, max_bytes, watch)
             });
             for (slot, available) in call.await.unwrap_or_default() {
@@ -48,7 +48,7 @@ pub async fn wait(
             (true, Measure::All) => break,
             // Acquisitions by other members fire no watch, so the older sizes may be too large.
             (true, Measure::Changed) => (measure, by_slot, total) = (Measure::All, BTreeMap::new(), 0),
-            (false, _) => match until_changed(&wait, deadline).await {
+            (false, _) => match until_changed(shard, &mut watch, deadline).await {
                 none if none.is_empty() => break,
                 some => (measure, changed) = (Measure::Changed, some),
             },

@@ -2,8 +2,9 @@
 //! limits; while nobody has anything the fetch waits for new records, or for old ones that come free.
 
 use crate::router::Share;
+use crate::shard::Shard;
+use crate::shard::fetch_watch::{FetchWatch, Report};
 use crate::shard::share::{ShareAsk, ShareBudget, ShareFetched, share_fetch};
-use crate::shard::{ChangedShards, FetchWait, Shard, ShardIndex};
 use corelog_base::Instant;
 use corelog_base::local::oneshot;
 use corelog_ring::runtime;
@@ -24,15 +25,13 @@ pub async fn run(
     if shard.now().mono >= deadline {
         return round(shard, ask, shares, budget, None).await.answers;
     }
-    let (id, wait) = shard.waits.begin();
-    let owners: Vec<ShardIndex> = shares.iter().map(|share| share.owner).collect();
-    let _ended = EndWait { shard, id, owners: &owners };
+    let mut watch = FetchWatch::new(shard, Report::Cores);
     loop {
-        let Round { answers, is_whole } = round(shard, ask, shares, budget, Some(id)).await;
+        let Round { answers, is_whole } = round(shard, ask, shares, budget, Some(&mut watch)).await;
         if !answers.is_empty() || !is_whole {
             return answers;
         }
-        let changed = until_changed(&wait, deadline).await;
+        let changed = until_changed(shard, &mut watch, deadline).await;
         // Changes may arrive without end; the time is over all the same.
         if changed.is_empty() || shard.now().mono >= deadline {
             return Vec::new();
@@ -41,31 +40,18 @@ pub async fn run(
 }
 
 /// The cores on which partitions have changed; none at `deadline`.
-pub async fn until_changed(wait: &FetchWait, deadline: Instant) -> ChangedShards {
+pub async fn until_changed(shard: &Shard, watch: &mut FetchWatch, deadline: Instant) -> Vec<usize> {
     let timeout = async {
         runtime::sleep_until(deadline).await;
-        ChangedShards::new()
+        Vec::new()
     };
-    future::or(wait.changed(), timeout).await
+    future::or(watch.changed(shard), timeout).await
 }
 
 /// Whether one of these partitions has left its core since the fetch was split.
 pub async fn has_moved(shard: &Shard, share: &Share<()>) -> bool {
     shard.placement.locations.until_settled(share.items.iter().map(|item| item.id)).await;
     share.items.iter().any(|item| shard.placement.owner_of(&item.id) != share.owner)
-}
-
-/// Ends the wait also when the connection goes away in the middle of it.
-pub struct EndWait<'a> {
-    pub shard: &'a Rc<Shard>,
-    pub id: u64,
-    pub owners: &'a [ShardIndex],
-}
-
-impl Drop for EndWait<'_> {
-    fn drop(&mut self) {
-        self.shard.waits.end(self.shard, self.id, self.owners);
-    }
 }
 
 /// What the owners gave.
@@ -80,9 +66,8 @@ async fn round(
     ask: &ShareAsk,
     shares: &[Share<()>],
     mut budget: ShareBudget,
-    wait: Option<u64>,
+    mut watch: Option<&mut FetchWatch>,
 ) -> Round {
-    let home = shard.index;
     let mut answers = Vec::new();
     for share in shares {
         if budget.records <= 0 || budget.bytes == 0 {
@@ -93,10 +78,10 @@ async fn round(
             return Round { answers, is_whole: false };
         }
         let items = share.items.iter().map(|item| (item.slot, item.id)).collect();
-        let ask = ask.clone();
+        let (ask, id) = (ask.clone(), watch.as_mut().map(|it| it.id_for(shard, share.owner)));
         let call = shard.call(share.owner, move |owner| {
             // Made when the call arrives, not when its task runs: the end of a given-up fetch comes after it.
-            let watch = wait.map(|id| owner.waits.watch_for(&owner, home, id));
+            let watch = id.map(|id| id.on(&owner));
             share_fetch(owner, ask, items, budget, watch)
         });
         // A task of its own here too: it has the turn to read of each queue, which others wait for, and a handler behind
