@@ -6,6 +6,7 @@
 
 use crate::cold::ahead::CHUNK_BYTES;
 use crate::cold::isolated::SafeRange;
+use crate::cold::just_written::JustWritten;
 use crate::cold::residency::pages_of;
 use crate::file::File;
 use std::collections::BTreeMap;
@@ -63,6 +64,7 @@ pub(crate) struct ColdChunks {
     was_probed: AtomicBool,
     marks: Mutex<Marks>,
     pub(super) safe: SafeRange,
+    pub(crate) just_written: JustWritten,
 }
 
 impl ColdChunks {
@@ -109,7 +111,9 @@ impl File {
     /// Whether a range of at most a chunk can be sent from the page cache without touching the disk.
     pub(crate) fn is_hot(&self, pos: u64, len: usize) -> bool {
         let last = pos + len.saturating_sub(1) as u64;
-        !self.is_known_cold(pos) && !self.cold_chunks().contains(last) && self.is_resident(pos, len)
+        let is_resident =
+            || self.cold_chunks().just_written.contains(pos, crate::clock::mono()) || self.is_resident(pos, len);
+        !self.is_known_cold(pos) && !self.cold_chunks().contains(last) && is_resident()
     }
 
     /// Whether `pos` lies in a chunk that was found not to be cached. Only the first call asks the kernel.

@@ -147,6 +147,7 @@ impl File {
     }
 
     fn reserve_and_write(&self, parts: &[IoSlice<'_>], pos: u64, begun: Instant) -> io::Result<usize> {
+        self.cold_chunks().just_written.note_append(pos, begun);
         self.0.device.stuck_writes.track(begun, || {
             if self.0.device.reserves_blocks {
                 self.reserve_ahead(pos, parts.iter().map(|part| part.len()).sum());
