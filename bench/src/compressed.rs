@@ -1,6 +1,6 @@
 //! Broker CPU for each codec, with record validation and without it (`corelog.produce.trust.compressed`).
 
-use crate::campaign::workload_of;
+use crate::workload::Workload;
 use crate::figures::Figures;
 use crate::kafka::{self, Codec};
 use crate::load::on_last_core;
@@ -65,7 +65,7 @@ fn once(args: &Args, codec: Option<Codec>, trust: bool) -> io::Result<f64> {
     let mut flags = vec!["produce".to_owned(), "--closed".to_owned(), "--in-flight=2".to_owned()];
     flags.extend([format!("--size={}", args.size), format!("--requests={requests}")]);
     flags.extend(codec.map(|codec| format!("--compression={}", name(Some(codec)))));
-    let workload = workload_of(&flags).map_err(io::Error::other)?;
+    let workload = Workload::of(&flags).map_err(io::Error::other)?;
     let target = server.target();
     let ground = workload.work().prepare(&target)?;
     let meter = Meter::new(&target.gauge);

@@ -13,6 +13,7 @@ mod client;
 mod compressed;
 mod controllers;
 mod cpu;
+mod drive;
 mod echo;
 mod figures;
 mod floor;
@@ -20,6 +21,7 @@ mod how;
 mod interrupt;
 mod kafka;
 mod leaders;
+mod link;
 mod load;
 mod node;
 mod nodes;
@@ -59,7 +61,7 @@ enum Command {
     Workload(Box<workload::Workload>),
     /// Runs the workloads of a file on corelog, Apache Kafka and the floors (bare I/O loops), interleaved.
     Campaign(campaign::Args),
-    /// Measures the tables of docs/PERFORMANCE.md and the README's chart, and writes them.
+    /// Measures the tables of bench/RESULTS.md, docs/PERFORMANCE.md and the README, and writes them.
     Publish(campaign::PublishArgs),
     /// Renders campaign results as tables and plots.
     Report(campaign::ReportArgs),
@@ -93,6 +95,12 @@ enum Command {
     /// One of the bare loops (started by the commands above as their own process).
     #[command(hide = true)]
     Serve(child::ServeArgs),
+    /// One run of a workload on an existing topic (started by `realistic.py`).
+    #[command(hide = true)]
+    Drive(drive::Args),
+    /// A network device that delays packets (started by `realistic.py`).
+    #[command(hide = true)]
+    Link(link::Args),
 }
 
 /// As many descriptors as are allowed: each connection needs one, and servers inherit the limit.
@@ -135,6 +143,8 @@ fn main() {
         Command::Controllers(args) => controllers::run(&args),
         Command::Node(args) => node::run(&args),
         Command::Serve(args) => child::serve(&args),
+        Command::Drive(args) => drive::run(&args),
+        Command::Link(args) => link::run(&args),
     });
     match outcome {
         Ok(()) => {}

@@ -5,7 +5,7 @@ use super::openmessaging;
 use super::program::Program;
 use crate::how::Once;
 use crate::workload::Workload;
-use clap::{Args, Parser, ValueEnum};
+use clap::{Args, ValueEnum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -89,23 +89,6 @@ fn take_rounds(table: &mut Table) -> Result<Option<usize>, String> {
     }
 }
 
-/// A subcommand by itself.
-#[derive(Parser)]
-#[command(no_binary_name = true)]
-struct Only {
-    #[command(subcommand)]
-    workload: Workload,
-}
-
-/// The workload that these flags describe.
-///
-/// # Errors
-/// What is wrong with them.
-pub fn workload_of(args: &[String]) -> Result<Workload, String> {
-    let parsed = Only::try_parse_from(args).map_err(|error| error.to_string())?;
-    Ok(parsed.workload)
-}
-
 impl Plan {
     /// Reads and checks a file.
     ///
@@ -187,7 +170,7 @@ fn of(table: &Table) -> Result<Vec<Item>, String> {
     let item = |(args, varied): (Vec<String>, BTreeMap<String, String>)| {
         let job = match program {
             Some(program) => Job::Program(program),
-            None => Job::Load(workload_of(&args).map_err(wrong)?.into()),
+            None => Job::Load(Workload::of(&args).map_err(wrong)?.into()),
         };
         let name = varied.iter().fold(family.clone(), |name, (key, value)| format!("{name}, {key} {value}"));
         Ok(Item { family: family.clone(), varied, rounds, below: below.clone(), ..Item::new(name, args, job) })

@@ -5,7 +5,7 @@ use crate::figures::FILE_VARIABLE;
 use crate::how::Once;
 use std::collections::BTreeMap;
 use std::path::{PathBuf, absolute};
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::{env, fs, io};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -16,6 +16,8 @@ pub enum Program {
     Faults,
     Isolation,
     Mqtt,
+    /// Runs through `realistic::run`.
+    Realistic,
     Registry,
     Search,
     Tiering,
@@ -30,9 +32,6 @@ pub type Round = BTreeMap<String, BTreeMap<String, f64>>;
 impl Program {
     /// Measures at least one round, and at most `wanted`.
     pub fn run(self, item: &Item, once: &Once, wanted: usize) -> io::Result<Vec<Round>> {
-        if once.address.is_some() {
-            return Err(io::Error::other("this workload starts its own servers, and cannot use --address"));
-        }
         // These warm up once for all rounds.
         let rounds = if matches!(self, Self::Replication | Self::Compressed) { wanted } else { 1 };
         let mut command = self.command(item, once, rounds)?;
@@ -45,10 +44,11 @@ impl Program {
 
     fn command(self, item: &Item, once: &Once, rounds: usize) -> io::Result<Command> {
         let servers = &once.servers;
-        let script = match self {
+        let name = match self {
             Self::Faults => "faults.py",
             Self::Isolation => "isolation.py",
             Self::Mqtt => "mqtt.py",
+            Self::Realistic => "realistic.py",
             Self::Registry => "registry.py",
             Self::Search => "search.py",
             Self::Tiering => "tiered_storage.py",
@@ -73,10 +73,7 @@ impl Program {
                 return Ok(command);
             }
         };
-        let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| once.checkout.join("target"), PathBuf::from);
-        let mut command = Command::new(target.join("test-tools/venv/bin/python"));
-        command.arg("-B").arg(once.checkout.join("bench").join(script)).arg(&servers.binary);
-        command.env("TMPDIR", absolute(&servers.dir)?);
+        let mut command = script(name, once)?;
         if let Some(libs) = servers.kafka_libs.as_ref().filter(|_| self == Self::Isolation && item.wants("Kafka")) {
             command.arg("--kafka-libs").arg(libs);
         }
@@ -84,21 +81,38 @@ impl Program {
     }
 
     fn figures(self, command: &mut Command, once: &Once) -> io::Result<String> {
-        let file = absolute(&once.servers.dir)?.join(format!("bench-figures-{}", std::process::id()));
-        fs::write(&file, "")?;
-        let output = command.env(FILE_VARIABLE, &file).stderr(Stdio::inherit()).output();
-        let lines = fs::read_to_string(&file);
-        fs::remove_file(&file)?;
-        let output = output.map_err(|error| super::plan::in_file(command.get_program().as_ref(), error))?;
+        let (output, lines) = run_with_figures(command, once)?;
         let printed = String::from_utf8_lossy(&output.stdout);
         match self {
             _ if !output.status.success() => {
                 Err(io::Error::other(format!("{command:?}: {}\n{printed}", output.status)))
             }
             Self::Counts => Ok(counts(&printed)),
-            _ => lines,
+            _ => Ok(lines),
         }
     }
+}
+
+/// The command for a Python program of `bench/`.
+pub fn script(name: &str, once: &Once) -> io::Result<Command> {
+    let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| once.checkout.join("target"), PathBuf::from);
+    let mut command = Command::new(target.join("test-tools/venv/bin/python"));
+    command.arg("-B").arg(once.checkout.join("bench").join(name)).arg(&once.servers.binary);
+    command.env("TMPDIR", absolute(&once.servers.dir)?);
+    Ok(command)
+}
+
+/// Also returns what the command has written to its file of figures.
+pub fn run_with_figures(command: &mut Command, once: &Once) -> io::Result<(Output, String)> {
+    if once.address.is_some() {
+        return Err(io::Error::other("this workload starts its own servers, and cannot use --address"));
+    }
+    let file = absolute(&once.servers.dir)?.join(format!("bench-figures-{}", std::process::id()));
+    fs::write(&file, "")?;
+    let output = command.env(FILE_VARIABLE, &file).stderr(Stdio::inherit()).output();
+    let lines = fs::read_to_string(&file);
+    fs::remove_file(&file)?;
+    Ok((output.map_err(|error| super::plan::in_file(command.get_program().as_ref(), error))?, lines?))
 }
 
 /// The simulation's table as lines of figures.

@@ -67,6 +67,9 @@ pub struct Run {
     /// What `publish` measured: versions, and a checksum of corelog.
     #[serde(default)]
     pub build: String,
+    /// Settings that the workload reports for a table's caption.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub conditions: String,
 }
 
 impl Run {

@@ -5,7 +5,8 @@ use super::facts::Machine;
 use super::limits;
 use super::marks::{JIT_LOAD, MACHINE_BUSY};
 use super::plan::{self, Item, Job, Plan};
-use super::program::Program;
+use super::program::{Program, Round};
+use super::realistic;
 use super::result::{self, Run};
 use super::table;
 use crate::child;
@@ -140,11 +141,22 @@ impl<'a> Campaign<'a> {
     pub fn measure(&mut self, item: &Item, rounds: RangeInclusive<usize>) -> bool {
         let outcome = match &item.job {
             Job::Load(workload) => self.load(item, workload, rounds),
+            Job::Program(Program::Realistic) => self.realistic(&[(item, rounds)]),
             Job::Program(program) => self.program(item, *program, rounds),
         };
+        self.note(&item.name, outcome)
+    }
+
+    /// Measures workloads of the kind `realistic` in one process.
+    pub fn measure_together(&mut self, wanted: &[(&Item, RangeInclusive<usize>)]) -> bool {
+        let outcome = self.realistic(wanted);
+        self.note("realistic", outcome)
+    }
+
+    fn note(&mut self, name: &str, outcome: io::Result<()>) -> bool {
         if let Some(error) = outcome.as_ref().err().filter(|_| !interrupt::requested()) {
-            self.progress.tell(&format!("{} failed: {error}", item.name));
-            self.made.failed.push(format!("{}: {error}", item.name));
+            self.progress.tell(&format!("{name} failed: {error}"));
+            self.made.failed.push(format!("{name}: {error}"));
         }
         outcome.is_ok()
     }
@@ -218,15 +230,30 @@ impl<'a> Campaign<'a> {
             let measured = program.run(item, self.once, rounds.clone().count())?;
             let stalls = stalls::between(began, Instant::now());
             for (servers, round) in measured.into_iter().zip(&mut rounds) {
-                let run = |(server, figures): (String, _)| Run {
-                    figures,
-                    stalls: stalls.clone(),
-                    ..self.blank(item, &server, round)
-                };
-                self.save(servers.into_iter().map(run).collect())?;
+                self.save_figures(servers, &Run { stalls: stalls.clone(), ..self.blank(item, "", round) })?;
             }
         }
         Ok(())
+    }
+
+    fn realistic(&mut self, wanted: &[(&Item, RangeInclusive<usize>)]) -> io::Result<()> {
+        self.kept = None;
+        cpu::run_from(0)?;
+        let items = Vec::from_iter(wanted.iter().map(|(item, _)| *item));
+        let count = wanted.iter().map(|(_, rounds)| rounds.clone().count()).max().unwrap_or_default();
+        let (rows, outcome) = realistic::run(&items, self.once, count)?;
+        for (item, rounds) in wanted {
+            let Some(row) = rows.iter().find(|row| row.is_of(item)) else { continue };
+            for (servers, round) in row.rounds.iter().zip(rounds.clone()) {
+                let blank = Run { conditions: row.conditions.clone(), ..self.blank(item, "", round) };
+                self.save_figures(servers.clone(), &blank)?;
+            }
+        }
+        outcome
+    }
+
+    fn save_figures(&mut self, servers: Round, blank: &Run) -> io::Result<()> {
+        self.save(servers.into_iter().map(|(server, figures)| Run { server, figures, ..blank.clone() }).collect())
     }
 
     fn blank(&self, item: &Item, server: &str, round: usize) -> Run {

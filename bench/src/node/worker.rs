@@ -2,10 +2,9 @@
 
 use super::SILENCE_MAX;
 use super::message::{Line, Measurement, Said, Task};
-use crate::campaign::workload_of;
 use crate::load::{Gate, on_last_core};
 use crate::target::{Gauge, Target};
-use crate::workload::Ground;
+use crate::workload::{Ground, Workload};
 use std::cell::RefCell;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -59,7 +58,7 @@ pub fn serve(socket: TcpStream) -> io::Result<()> {
 }
 
 fn drive(task: &Task, gate: &Caller<'_>) -> io::Result<Measurement> {
-    let workload = workload_of(&task.args).map_err(io::Error::other)?;
+    let workload = Workload::of(&task.args).map_err(io::Error::other)?;
     let target = Target::at(task.address, Gauge::Nothing);
     let ground = Ground { topics: task.topics.clone() };
     workload.work().load(&target, &ground, task.share, gate).map(Measurement::of)

@@ -70,22 +70,8 @@ impl Work for Fetch {
         let topic = kafka::fresh_topic("fetch");
         let connections = self.schedule.all_connections(USUAL);
         kafka::create_topic(on.address, &topic, connections as i32)?;
+        self.fill(on, &topic)?;
         let (batch, _) = self.batch()?;
-        // A fifth of them counts as the warm-up of this load.
-        let total = self.batches(&batch) * u64::from(connections);
-        let fill = Load {
-            address: on.address,
-            connections: 1,
-            in_flight: 4,
-            frames: &|_| {
-                let partitions = (0..i64::from(connections)).collect();
-                Frames::varying(partitions, 4, |partition| kafka::produce(&topic, partition as i32, -1, batch.clone()))
-            },
-            replies: Replies::Framed(kafka::produced_error),
-            length: Length::Requests(total - total / 5),
-            rate: None,
-        };
-        fill.run(&NoGate)?;
         let first = kafka::fetch(&topic, 0, 0, self.size as i32)?;
         let bytes = kafka::fetched_bytes(on.address, &first)?;
         if bytes < batch.len() {
@@ -97,6 +83,26 @@ impl Work for Fetch {
             if self.from == From::Holes { evict_ranges(data, &topic, &HOLES)? } else { evict(data, &topic)? }
         }
         Ok(Ground { topics: vec![topic] })
+    }
+
+    fn fill(&self, on: &Target, topic: &str) -> io::Result<()> {
+        let connections = self.schedule.all_connections(USUAL);
+        let (batch, _) = self.batch()?;
+        // A fifth of them counts as the warm-up of this load.
+        let total = self.batches(&batch) * u64::from(connections);
+        let fill = Load {
+            address: on.address,
+            connections: 1,
+            in_flight: 4,
+            frames: &|_| {
+                let partitions = (0..i64::from(connections)).collect();
+                Frames::varying(partitions, 4, |partition| kafka::produce(topic, partition as i32, -1, batch.clone()))
+            },
+            replies: Replies::Framed(kafka::produced_error),
+            length: Length::Requests(total - total / 5),
+            rate: None,
+        };
+        fill.run(&NoGate).map(drop)
     }
 
     fn load(&self, on: &Target, ground: &Ground, share: Share, gate: &dyn Gate) -> io::Result<Measured> {

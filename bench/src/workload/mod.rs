@@ -24,7 +24,7 @@ mod tail;
 mod transactions;
 
 pub use batches::NoGate;
-pub use capacity::{CAPACITY, DISK_AT_LIMIT, GENERATOR_AT_LIMIT};
+pub use capacity::{DISK_AT_LIMIT, GENERATOR_AT_LIMIT};
 pub use idle::pause;
 pub use steady::{BATCHES_PER_SECOND, DROPPED, GENERATOR_BUSY};
 
@@ -33,6 +33,7 @@ use crate::how::With;
 use crate::load::{self, Gate};
 use crate::schedule::Share;
 use crate::target::Target;
+use clap::Parser;
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 use std::io;
@@ -61,6 +62,11 @@ pub trait Work: Sync {
     /// The server's answers.
     fn prepare(&self, _on: &Target) -> io::Result<Ground> {
         Ok(Ground::default())
+    }
+
+    /// Writes the records that `load` reads to an existing topic.
+    fn fill(&self, _on: &Target, _topic: &str) -> io::Result<()> {
+        Ok(())
     }
 
     /// One run, or one node's share of it. Tells the gate when it is connected, and when it is warm.
@@ -194,11 +200,24 @@ impl Measured {
     }
 }
 
+/// A subcommand by itself.
+#[derive(Parser)]
+#[command(no_binary_name = true)]
+struct Only {
+    #[command(subcommand)]
+    workload: Workload,
+}
+
 impl Workload {
+    /// The workload that these flags describe, or what is wrong with them.
+    pub fn of(args: &[String]) -> Result<Self, String> {
+        Only::try_parse_from(args).map(|parsed| parsed.workload).map_err(|error| error.to_string())
+    }
+
     /// From a command line without quotes.
     pub fn parse(line: &str) -> io::Result<Self> {
         let words: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
-        crate::campaign::workload_of(&words).map_err(io::Error::other)
+        Self::of(&words).map_err(io::Error::other)
     }
 }
 

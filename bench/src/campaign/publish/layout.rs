@@ -25,8 +25,11 @@ struct ManualFile {
 #[serde(deny_unknown_fields)]
 pub struct Table {
     pub name: String,
-    #[serde(default = "performance_page")]
+    #[serde(default = "results_page")]
     pub page: PathBuf,
+    /// Further pages with the same table.
+    #[serde(default)]
+    also: Vec<PathBuf>,
     /// Stands before the table.
     pub text: String,
     /// What a cell has unless its row or column says otherwise.
@@ -37,8 +40,25 @@ pub struct Table {
     pub columns: Vec<Cell>,
     /// Draws each column against the rows' throughput in this file, instead of a table.
     pub chart: Option<PathBuf>,
-    /// Also writes the rows' record sizes and capacities to this file, for `corelog size`.
-    pub sizing: Option<PathBuf>,
+    /// Draws the first column's figures as bars in this file, instead of a table.
+    pub bars: Option<PathBuf>,
+    pub sizing: Option<Sizing>,
+}
+
+/// The file of capacities for `corelog size`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Sizing {
+    pub file: PathBuf,
+    /// Record sizes in bytes, each with the figures of the table's workload of which it gets the lowest.
+    pub records: Vec<(u32, String)>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Worst {
+    Highest,
+    Lowest,
 }
 
 /// Selects a figure. Empty fields are not set.
@@ -48,14 +68,17 @@ pub struct Cell {
     pub title: String,
     pub workload: String,
     pub server: String,
-    /// Those of table, row and column are joined. `*` makes a row of each figure of the workload.
+    /// Those of table, row and column are joined. A row's figure that ends in `*` makes a row of each figure of the
+    /// workload that begins with the rest.
     pub figure: String,
+    /// Of those rows, keeps only the one with this ratio of corelog to Kafka.
+    pub worst: Option<Worst>,
     /// Divides by this server's figure of the same round.
     pub over: String,
 }
 
-fn performance_page() -> PathBuf {
-    "docs/PERFORMANCE.md".into()
+fn results_page() -> PathBuf {
+    "bench/RESULTS.md".into()
 }
 
 fn beside_kafka() -> Vec<Cell> {
@@ -77,8 +100,13 @@ impl Table {
             workload: last(|it| &it.workload).unwrap_or_default(),
             server: last(|it| &it.server).unwrap_or_else(|| "corelog".to_owned()),
             figure: parts.map(|it| it.figure.as_str()).concat(),
+            worst: None,
             over: last(|it| &it.over).unwrap_or_default(),
         }
+    }
+
+    pub fn pages(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.page].into_iter().chain(&self.also)
     }
 
     pub fn cells(&self) -> impl Iterator<Item = Cell> {

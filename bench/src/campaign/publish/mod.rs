@@ -9,6 +9,7 @@ mod tests;
 use super::contender::Needs;
 use super::facts::Machine;
 use super::plan::{Item, in_file};
+use super::realistic::is_realistic;
 use super::result::{self, Run};
 use super::run::Campaign;
 use crate::how::Once;
@@ -30,6 +31,9 @@ pub struct PublishArgs {
     /// Do not resume from the saved runs of these tables (--json; default: bench-runs.jsonl beside the binary).
     #[arg(long)]
     again: bool,
+    /// A flag of bench/realistic.py for the tables that it measures, as in seconds=10; may be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = crate::how::key_value)]
+    set: Vec<(String, String)>,
     #[command(flatten)]
     once: Once,
 }
@@ -37,9 +41,15 @@ pub struct PublishArgs {
 pub fn publish(args: &PublishArgs) -> io::Result<()> {
     let json = args.once.json.clone().unwrap_or_else(|| args.once.servers.binary.with_file_name("bench-runs.jsonl"));
     let once = Once { json: Some(json.clone()), keep_brokers: true, ..args.once.clone() };
-    let manual = Manual::read(&once.checkout.join(MANUAL))?;
+    let mut manual = Manual::read(&once.checkout.join(MANUAL))?;
+    // As flags of the workloads, they decide which saved runs can be resumed.
+    let mut flags = Vec::from_iter(args.set.iter().map(|(key, value)| format!("--{}={value}", key.replace('_', "-"))));
+    flags.push(format!("--warm-up={}", once.warm_up));
+    manual.plan.items.iter_mut().filter(|item| is_realistic(item)).for_each(|item| item.args.extend(flags.clone()));
     let mut tables = manual.select(&args.tables)?;
-    tables.iter().try_for_each(|table| page::check(&once.checkout.join(&table.page), &table.name))?;
+    for table in &tables {
+        table.pages().try_for_each(|page| page::check(&once.checkout.join(page), &table.name))?;
+    }
     let (versions, checksum) = identify(&once)?;
     let (build, machine) = (format!("{versions}, {checksum:08x}"), Machine::here(&once.servers.dir));
     let has_saved = !args.again && fs::metadata(&json).is_ok_and(|file| file.len() > 0);
@@ -55,7 +65,10 @@ pub fn publish(args: &PublishArgs) -> io::Result<()> {
         tables.iter().for_each(|table| println!("{:<20}{} rounds to measure", table.name, lacks(&[table], &saved)));
         return Ok(());
     }
-    let mut items = by_brokers(manual.items(&tables)).into_iter();
+    let (realistic, others): (Vec<_>, _) = manual.items(&tables).into_iter().partition(|item| is_realistic(item));
+    let mut together = Vec::from_iter(realistic.into_iter().map(|item| (item, missing(item, &saved))));
+    together.retain(|(_, rounds)| !rounds.is_empty());
+    let mut items = by_brokers(others).into_iter();
     let mut campaign = Campaign::start(&once, lacks(&tables, &saved))?;
     (campaign.build, campaign.made.runs) = (build, saved);
     loop {
@@ -67,6 +80,10 @@ pub fn publish(args: &PublishArgs) -> io::Result<()> {
             }
         }
         interrupt::check()?;
+        if !together.is_empty() {
+            campaign.measure_together(&std::mem::take(&mut together));
+            continue;
+        }
         let Some(item) = items.find(|item| !missing(item, &made.runs).is_empty()) else { break };
         campaign.measure(item, missing(item, &campaign.made.runs));
     }
@@ -113,9 +130,12 @@ fn by_brokers(mut items: Vec<&Item>) -> Vec<&Item> {
 }
 
 fn write(table: &Table, runs: &[Run], setup: &str, checkout: &Path) -> io::Result<()> {
-    let page_path = checkout.join(&table.page);
-    let setup = (!page::names_setup(&page::read(&page_path)?, setup)).then_some(setup);
-    let (text, files) = render::table(table, &result::series(runs), setup).map_err(io::Error::other)?;
-    files.iter().try_for_each(|(path, content)| page::write(&checkout.join(path), content))?;
-    page::rewrite(&page_path, &table.name, &text)
+    for page in table.pages() {
+        let page_path = checkout.join(page);
+        let setup = (!page::names_setup(&page::read(&page_path)?, setup)).then_some(setup);
+        let (text, files) = render::table(table, &result::series(runs), setup).map_err(io::Error::other)?;
+        files.iter().try_for_each(|(path, content)| page::write(&checkout.join(path), content))?;
+        page::rewrite(&page_path, &table.name, &text)?;
+    }
+    Ok(())
 }

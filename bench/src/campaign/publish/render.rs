@@ -1,10 +1,10 @@
 //! Makes a table's Markdown, its chart and its file for `corelog size` out of runs. Pure.
 
-use super::layout::{Cell, Table};
+use super::layout::{Cell, Sizing, Table, Worst};
 use crate::campaign::marks::{self, Mark};
 use crate::campaign::plots::{self, Axis};
 use crate::campaign::result::{Series, Spread};
-use crate::workload::{CAPACITY, DROPPED};
+use crate::workload::DROPPED;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -24,14 +24,21 @@ pub fn table(
     setup: Option<&str>,
 ) -> Result<(String, Vec<(PathBuf, String)>), String> {
     let (mut renderer, mut files) = (Renderer { table, all, marks: BTreeSet::new() }, Vec::new());
-    let body = match &table.chart {
-        Some(path) => {
+    let body = match (&table.chart, &table.bars) {
+        (Some(path), _) => {
             files.push((table.page.with_file_name(path), renderer.chart()?));
             format!("![{CHART_TITLE}]({})\n", path.display())
         }
-        None => renderer.grid()?,
+        (_, Some(path)) => {
+            let column = table.columns.first().ok_or("bars need a column")?;
+            files.push((table.page.with_file_name(path), renderer.bars(column)?));
+            format!("![{}]({})\n", column.title, path.display())
+        }
+        _ => renderer.grid()?,
     };
-    files.extend(table.sizing.clone().map(|path| (path, renderer.sizing())));
+    if let Some(sizing) = &table.sizing {
+        files.push((sizing.file.clone(), renderer.sizing(sizing)?));
+    }
     let used: Vec<_> = table.cells().filter_map(|cell| renderer.series(&cell.workload, &cell.server)).collect();
     let stall_ms = used.iter().map(|series| series.spread(|run| run.figure("longest stall")).max).fold(0.0, f64::max);
     let runs = match used.iter().map(|series| series.runs.len()).min().unwrap_or_default() {
@@ -39,12 +46,19 @@ pub fn table(
         count => format!("medians of {count} runs"),
     };
     let stalls = if stall_ms > 0.0 { format!("; longest machine stall {stall_ms} ms") } else { String::new() };
-    let setup = setup.map(|setup| format!(" {setup}.")).unwrap_or_default();
+    let setup = conditions(&used) + &setup.map(|setup| format!(" {setup}.")).unwrap_or_default();
     let legend = Vec::from_iter(renderer.marks.iter().map(|(sign, meaning)| format!("\n{sign} {meaning}"))).concat();
     Ok((
         format!("{}\n\n{body}\n`bench publish {}`: {runs}{stalls}.{setup}{legend}", table.text.trim(), table.name),
         files,
     ))
+}
+
+/// Each sentence once.
+fn conditions(used: &[&Series<'_>]) -> String {
+    let sentences = used.iter().flat_map(|series| &series.runs).flat_map(|run| run.conditions.split_inclusive(". "));
+    let mut seen = BTreeSet::new();
+    sentences.map(str::trim).filter(|sentence| seen.insert(*sentence)).flat_map(|sentence| [" ", sentence]).collect()
 }
 
 impl<'a> Renderer<'a> {
@@ -68,15 +82,37 @@ impl<'a> Renderer<'a> {
         marks.iter().flat_map(|(sign, _)| [' ', *sign]).collect()
     }
 
+    /// The rows that a row with `*` stands for. The rest of a figure's name follows the title.
     fn expand(&self, row: &Cell) -> Vec<Cell> {
-        let Some(series) = self.series(&row.workload, "corelog").filter(|_| row.figure == "*") else {
+        let workload = self.table.cell(row, &Cell::default()).workload;
+        let (Some(prefix), Some(series)) = (row.figure.strip_suffix('*'), self.series(&workload, "corelog")) else {
             return vec![row.clone()];
         };
-        series.runs[0]
-            .figures
-            .keys()
-            .map(|name| Cell { title: name.clone(), figure: name.clone(), ..row.clone() })
-            .collect()
+        let variant = |name: &String| {
+            let rest = name.strip_prefix(prefix)?;
+            let title = if row.title.is_empty() { name.clone() } else { format!("{} ({rest})", row.title) };
+            Some(Cell { title, figure: name.clone(), ..row.clone() })
+        };
+        let mut rows = Vec::from_iter(series.runs[0].figures.keys().filter_map(variant));
+        if let Some(worst) = row.worst {
+            let over_kafka = Cell { over: "Kafka".to_owned(), ..Cell::default() };
+            let sign = if matches!(worst, Worst::Highest) { 1.0 } else { -1.0 };
+            let ranked = |row: Cell| Some((sign * self.spread(&self.table.cell(&row, &over_kafka))?.median, row));
+            rows = Vec::from_iter(rows.into_iter().filter_map(ranked).max_by(|a, b| a.0.total_cmp(&b.0)).map(|it| it.1));
+        }
+        // Left as it is, the row is reported as one without figures.
+        if rows.is_empty() { vec![row.clone()] } else { rows }
+    }
+
+    fn bars(&mut self, column: &Cell) -> Result<String, String> {
+        let mut bars = Vec::new();
+        for row in &self.table.rows {
+            let cell = self.table.cell(&self.expand(row)[0], column);
+            let found = self.spread(&cell).zip(self.series(&cell.workload, "Kafka"));
+            let (spread, kafka) = found.ok_or_else(|| format!("no run has a figure for the bar {:?}", row.title))?;
+            bars.push((row.title.clone() + &self.signs(marks::of(kafka)), spread));
+        }
+        plots::bars(&column.title, &bars).map_err(|error| error.to_string())
     }
 
     fn grid(&mut self) -> Result<String, String> {
@@ -129,19 +165,18 @@ impl<'a> Renderer<'a> {
         plots::curves(CHART_TITLE, Axis::Even, &curves).map_err(|error| error.to_string())
     }
 
-    fn sizing(&self) -> String {
+    fn sizing(&self, sizing: &Sizing) -> Result<String, String> {
         let mut text = format!(
             "# record bytes\trecords per second on one core. `bench publish {}` writes this file.\n",
             self.table.name
         );
-        for series in self.table.rows.iter().filter_map(|row| self.series(&row.workload, "corelog")) {
-            let record_bytes = series.spread(|run| run.bytes as f64 / run.records as f64).median;
-            text += &format!(
-                "{record_bytes}\t{}\n",
-                number(series.spread(|run| run.figure(CAPACITY)).median).replace(',', "")
-            );
+        for (record_bytes, figure) in &sizing.records {
+            let rows = self.expand(&Cell { figure: figure.clone(), ..Cell::default() });
+            let rates = rows.iter().filter_map(|row| self.spread(&self.table.cell(row, &Cell::default())));
+            let lowest = rates.map(|rate| rate.median).reduce(f64::min).ok_or_else(|| format!("no run has {figure}"))?;
+            text += &format!("{record_bytes}\t{}\n", number(lowest).replace(',', ""));
         }
-        text
+        Ok(text)
     }
 }
 

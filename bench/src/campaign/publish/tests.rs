@@ -15,7 +15,7 @@ fn every_table_of_the_manual_has_its_workloads_and_markers() {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let manual = Manual::read(&checkout.join(MANUAL)).unwrap();
     for table in manual.select(&[]).unwrap() {
-        page::check(&checkout.join(&table.page), &table.name).unwrap();
+        table.pages().for_each(|page| page::check(&checkout.join(page), &table.name).unwrap());
     }
     let tables = manual.select(&["capacity", "everyday", "chart"].map(String::from)).unwrap();
     let mut brokers: Vec<_> =
@@ -36,11 +36,37 @@ fn a_cell_has_median_spread_and_marks_and_a_ratio_pairs_the_rounds() {
     assert!(rendered("rows=[{workload='w', figure='unknown'}]", &runs).is_err());
 }
 
+/// corelog has its highest figure on XFS, and its highest ratio to Kafka on ext4.
+fn variants() -> [Run; 2] {
+    [("corelog", 123_456.0, 200_000.0), ("Kafka", 200_000.0, 800_000.0)].map(|(server, ext4, xfs)| Run {
+        figures: [("rate: ext4", ext4), ("rate: xfs", xfs), ("other", 1.0)].map(|(k, v)| (k.to_owned(), v)).into(),
+        conditions: "For 0.5 s. Warm.".to_owned(),
+        ..run("w", server, 1.0, 1.0)
+    })
+}
+
 #[test]
-fn sizing_gets_the_published_capacity() {
-    let figures = [(crate::workload::CAPACITY.to_owned(), 123_456.0)].into();
-    let runs = [Run { figures, records: 5, bytes: 500, ..run("w", "corelog", 1.0, 1.0) }];
-    let (text, files) = rendered("sizing='s'\nrows=[{workload='w', figure='capacity, records/s'}]", &runs).unwrap();
+fn a_row_can_stand_for_all_variants_of_a_figure_or_for_the_least_favourable() {
+    let titles = |keys: &str| {
+        let (text, _) = rendered(&format!("rows=[{{workload='w', title='R', {keys}}}]"), &variants()).ok()?;
+        Some(Vec::from_iter(text.lines().filter_map(|line| Some(line.strip_prefix("| R ")?.split_once(" |")?.0))).concat())
+    };
+    assert_eq!(titles("figure='rate: *'").unwrap(), "(ext4)(xfs)");
+    assert_eq!(titles("figure='rate: *', worst='highest'").unwrap(), "(ext4)");
+    assert_eq!(titles("figure='rate: *', worst='lowest'").unwrap(), "(xfs)");
+    assert_eq!(titles("figure='unknown: *', worst='lowest'"), None);
+}
+
+#[test]
+fn the_caption_has_the_conditions_of_the_runs_once() {
+    let (text, _) = rendered("rows=[{workload='w', figure='other'}]", &variants()).unwrap();
+    assert!(text.ends_with("one run. For 0.5 s. Warm. A machine."), "{text}");
+}
+
+#[test]
+fn sizing_gets_the_lowest_published_capacity() {
+    let table = "all={workload='w'}\nsizing={file='s', records=[[100, 'rate: *']]}\nrows=[{figure='rate: *'}]";
+    let (text, files) = rendered(table, &variants()).unwrap();
     assert!(text.contains("| 123,000 |") && files[0].1.ends_with("\n100\t123000\n"), "{text} {files:?}");
     assert_eq!(
         [0.0, 0.0456, 12.34, 999.9, 1_234_567.0].map(render::number),

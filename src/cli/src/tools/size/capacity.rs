@@ -1,4 +1,4 @@
-//! What one core carries with a low p99, as `bench publish capacity` has measured it.
+//! What one core sustains with a full page cache, as `bench publish sustained-capacity` has measured it.
 
 use super::arguments::SizeArguments;
 

@@ -1,0 +1,1 @@
+"""The rows of `realistic.py`, and the machine and brokers that they run on."""
