@@ -2,9 +2,9 @@
 
 use crate::bare_broker::{BareBroker, Response};
 use crate::bare_logs::Logs;
-use crate::child::{Kind, ServeArgs};
 use crate::interrupt;
 use crate::page_cache::unlinked_file;
+use crate::serve_args::{Kind, ServeArgs};
 use bytes::BytesMut;
 use io_uring::types::{BufRingEntry, Fd, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};

@@ -1,8 +1,9 @@
 //! `client`: measures the load generator's own CPU time against minimal servers, to show that it is not the bottleneck.
 
-use crate::child::{Kind, ServeArgs, Server};
+use crate::child::Server;
 use crate::cpu;
 use crate::load::{self, Frames, Gate, Length, Load, Replies, on_last_core};
+use crate::serve_args::{Kind, ServeArgs};
 use std::cell::Cell;
 use std::io;
 use std::path::PathBuf;

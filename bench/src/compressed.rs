@@ -1,12 +1,12 @@
 //! Broker CPU for each codec, with record validation and without it (`corelog.produce.trust.compressed`).
 
-use crate::workload::Workload;
 use crate::figures::Figures;
 use crate::kafka::{self, Codec};
 use crate::load::on_last_core;
 use crate::schedule::Share;
 use crate::server::{Kind, Server, Setup};
 use crate::target::Meter;
+use crate::workload::Workload;
 use clap::ValueEnum;
 use std::io;
 use std::path::PathBuf;

@@ -1,10 +1,11 @@
 //! `controllers`: a quorum of three, first corelog's, then Apache Kafka's, in one table. The brokers are registrations alone.
 
 use crate::figures::{self, Figures};
-use crate::nodes::{CLUSTER_ID, Nodes, WAIT_MAX, connect, wait_until};
+use crate::interrupt::pause;
+use crate::nodes::{CLUSTER_ID, Nodes};
+use crate::poll::{WAIT_MAX, connect, wait_until};
 use crate::server::Kind;
 use crate::socket::Socket;
-use crate::workload::pause;
 use crate::{cpu, interrupt};
 use corelog::base::{ErrorCode, Uuid};
 use corelog::metadata::features::REGISTERED;

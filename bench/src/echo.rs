@@ -1,8 +1,9 @@
 //! `echo`: what corelog's runtime costs above a bare io_uring loop, and that it costs nothing when idle.
 
-use crate::child::{Kind, ServeArgs, Server};
+use crate::child::Server;
 use crate::cpu;
 use crate::load::{self, Frames, Length, Load, Replies, on_last_core};
+use crate::serve_args::{Kind, ServeArgs};
 use crate::target::{Gauge, Meter};
 use std::io;
 use std::net::TcpStream;

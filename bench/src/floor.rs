@@ -1,9 +1,10 @@
 //! `floor`: what the machine can do at best, as bare loops.
 
-use crate::child::{Kind, ServeArgs, Server};
+use crate::child::Server;
 use crate::cpu;
 use crate::load::{self, Frames, Length, Load, Outcome, Replies};
 use crate::page_cache;
+use crate::serve_args::{Kind, ServeArgs};
 use crate::target::{Gauge, Meter, Used};
 use std::io;
 use std::path::PathBuf;

@@ -3,6 +3,7 @@
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 static REQUESTED: AtomicBool = AtomicBool::new(false);
 
@@ -26,4 +27,14 @@ pub fn requested() -> bool {
 /// `Interrupted` when it came.
 pub fn check() -> io::Result<()> {
     if requested() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
+}
+
+/// Sleeps, unless Ctrl-C comes.
+pub fn pause(time: Duration) -> io::Result<()> {
+    let end = Instant::now() + time;
+    while Instant::now() < end {
+        check()?;
+        std::thread::sleep(end.saturating_duration_since(Instant::now()).min(Duration::from_millis(200)));
+    }
+    Ok(())
 }

@@ -1,6 +1,6 @@
 //! Finds the brokers of a cluster that lead a partition or coordinate a group.
 
-use crate::nodes::{connect, wait_until};
+use crate::poll::{connect, wait_until};
 use crate::wire::Connection;
 use crate::{ready, socket};
 use corelog::protocol::ApiKey;

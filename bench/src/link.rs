@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn only_ipv4_packets_return_and_with_their_addresses_exchanged() {
-        let packet = |first: u8, from: u8, to: u8| [&[first; 12][..], &[10, 9, 0, from, 10, 9, 0, to], b"data"].concat();
+        let packet =
+            |first: u8, from: u8, to: u8| [&[first; 12][..], &[10, 9, 0, from, 10, 9, 0, to], b"data"].concat();
         assert_eq!(reflected(&packet(0x45, 1, 2)), Some(packet(0x45, 2, 1)));
         assert_eq!(reflected(&packet(0x60, 1, 2)), None);
         assert_eq!(reflected(&packet(0x45, 1, 2)[..19]), None);

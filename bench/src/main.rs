@@ -10,6 +10,7 @@ mod campaign;
 mod cgroup;
 mod child;
 mod client;
+mod codec;
 mod compressed;
 mod controllers;
 mod cpu;
@@ -27,6 +28,7 @@ mod node;
 mod nodes;
 mod page_cache;
 mod payload;
+mod poll;
 mod progress;
 mod ratios;
 mod ready;
@@ -35,6 +37,7 @@ mod replication;
 mod ring_echo;
 mod schedule;
 mod security;
+mod serve_args;
 mod server;
 mod socket;
 mod stalls;
@@ -94,7 +97,7 @@ enum Command {
     Node(node::Args),
     /// One of the bare loops (started by the commands above as their own process).
     #[command(hide = true)]
-    Serve(child::ServeArgs),
+    Serve(serve_args::ServeArgs),
     /// One run of a workload on an existing topic (started by `realistic.py`).
     #[command(hide = true)]
     Drive(drive::Args),

@@ -1,39 +1,16 @@
 //! The processes and directories of a cluster on this machine.
 
-use crate::socket::Socket;
-use crate::workload::pause;
+use crate::poll::wait_until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
-use std::time::{Duration, Instant};
 use std::{fs, io};
 
-/// The limit of every wait.
-pub const WAIT_MAX: Duration = Duration::from_secs(300);
 /// Of every cluster.
 pub const CLUSTER_ID: &str = "ZGVmYXVsdC1iZW5jaC1pZA";
-
-/// Polls until `done`.
-pub fn wait_until(what: &str, mut done: impl FnMut() -> io::Result<bool>) -> io::Result<()> {
-    let began = Instant::now();
-    while !done()? {
-        if began.elapsed() > WAIT_MAX {
-            return Err(io::Error::other(format!("timed out after {WAIT_MAX:?} waiting until {what}")));
-        }
-        pause(Duration::from_millis(50))?;
-    }
-    Ok(())
-}
-
-/// A connection whose reads give up after `timeout`.
-pub fn connect(address: SocketAddr, timeout: Duration) -> io::Result<Socket> {
-    let socket = Socket::connect(address)?;
-    socket.tcp().set_read_timeout(Some(timeout))?;
-    Ok(socket)
-}
 
 /// Runs a program to its end.
 pub fn run_to_end(command: &mut Command) -> io::Result<()> {

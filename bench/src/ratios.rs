@@ -1,12 +1,12 @@
 //! `ratios`: corelog on one core against the floors, in turn, and the ratios of the medians. A server is started anew for
 //! each run, so that no run stands on what another left.
 
-use crate::child::Kind as FloorKind;
 use crate::cpu;
 use crate::floor::Floor;
 use crate::load::on_last_core;
 use crate::page_cache;
 use crate::schedule::Share;
+use crate::serve_args::Kind as FloorKind;
 use crate::server::{Kind, Server, Setup};
 use crate::start;
 use crate::target::Meter;

@@ -1,6 +1,6 @@
 //! A connection to a broker, with TLS and a SASL login where its address needs them.
 
-use crate::kafka;
+use crate::codec;
 use corelog::client::Options;
 use corelog::protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
@@ -121,8 +121,8 @@ impl Socket {
 
     /// One request and its reply.
     pub fn ask<M: Message>(&mut self, key: ApiKey, version: i16, request: &impl Message) -> io::Result<M> {
-        self.write_all(&kafka::frame(key, version, request)?)?;
-        kafka::parse(key, version, &self.read_frame()?)
+        self.write_all(&codec::frame(key, version, request)?)?;
+        codec::parse(key, version, &self.read_frame()?)
     }
 
     /// Without TLS, the parts are not copied.

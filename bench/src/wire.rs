@@ -1,6 +1,6 @@
 //! One connection: requests by corelog's codec, replies in order.
 
-use crate::kafka;
+use crate::codec;
 use crate::socket::Socket;
 use corelog::protocol::{ApiKey, Message};
 use std::io;
@@ -32,7 +32,7 @@ impl Connection {
 
     /// Sends a request.
     pub fn send<M: Message>(&mut self, key: ApiKey, version: i16, request: &M) -> io::Result<()> {
-        self.socket.write_parts(&kafka::frame_parts(key, version, request)?)?;
+        self.socket.write_parts(&codec::frame_parts(key, version, request)?)?;
         self.asked.push_back((key, version));
         Ok(())
     }
@@ -53,6 +53,6 @@ impl Connection {
 impl Reply {
     /// Reads it.
     pub fn parse<M: Message>(self) -> io::Result<M> {
-        kafka::parse_owned(self.key, self.version, self.bytes.into())
+        codec::parse_owned(self.key, self.version, self.bytes.into())
     }
 }

@@ -2,7 +2,6 @@
 //! list of values, there is a workload for each of them.
 
 use super::openmessaging;
-use super::program::Program;
 use crate::how::Once;
 use crate::workload::Workload;
 use clap::{Args, ValueEnum};
@@ -46,6 +45,25 @@ pub enum Job {
     /// On brokers that the campaign provides.
     Load(Box<Workload>),
     Program(Program),
+}
+
+/// A workload that runs as a process, with servers of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Program {
+    Replication,
+    Controllers,
+    Compressed,
+    Faults,
+    Isolation,
+    Mqtt,
+    /// Runs through `realistic::run`.
+    Realistic,
+    Registry,
+    Search,
+    Tiering,
+    TieringScale,
+    /// `simulation --counts`, which lies beside corelog's binary.
+    Counts,
 }
 
 impl Item {

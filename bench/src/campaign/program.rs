@@ -1,30 +1,12 @@
 //! Workloads that restart their servers or need others than brokers. Each runs as a process, and hands back its figures.
 
-use super::plan::Item;
+use super::plan::{Item, Program};
 use crate::figures::FILE_VARIABLE;
 use crate::how::Once;
 use std::collections::BTreeMap;
 use std::path::{PathBuf, absolute};
 use std::process::{Command, Output, Stdio};
 use std::{env, fs, io};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Program {
-    Replication,
-    Controllers,
-    Compressed,
-    Faults,
-    Isolation,
-    Mqtt,
-    /// Runs through `realistic::run`.
-    Realistic,
-    Registry,
-    Search,
-    Tiering,
-    TieringScale,
-    /// `simulation --counts`, which lies beside corelog's binary.
-    Counts,
-}
 
 /// The figures of each server.
 pub type Round = BTreeMap<String, BTreeMap<String, f64>>;

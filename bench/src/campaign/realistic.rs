@@ -1,7 +1,7 @@
 //! Workloads of `bench/realistic.py`. Several run in one process, so that they share a warm JVM.
 
-use super::plan::{Item, Job};
-use super::program::{self, Program, Round};
+use super::plan::{Item, Job, Program};
+use super::program::{self, Round};
 use crate::how::Once;
 use std::collections::BTreeSet;
 use std::{env, io};
@@ -64,7 +64,10 @@ mod tests {
             let plan = Plan::parse(&format!("[[workload]]\nname='w'\nkind='realistic'\n{keys}")).unwrap();
             flags(&Vec::from_iter(&plan.items)).ok()
         };
-        assert_eq!(flags_of("rows=['reads', 'distance']\nseconds=2").unwrap(), ["--seconds=2", "--rows=distance,reads"]);
+        assert_eq!(
+            flags_of("rows=['reads', 'distance']\nseconds=2").unwrap(),
+            ["--seconds=2", "--rows=distance,reads"]
+        );
         assert_eq!([flags_of("rows='reads,distance'"), flags_of("")], [None, None]);
     }
 }

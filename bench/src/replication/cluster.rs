@@ -2,7 +2,8 @@
 
 use super::{Args, relay};
 use crate::leaders::metadata;
-use crate::nodes::{Nodes, WAIT_MAX, connect, wait_until};
+use crate::nodes::Nodes;
+use crate::poll::{WAIT_MAX, connect, wait_until};
 use crate::server::{Kind, Setup, java};
 use crate::target::{Gauge, Target};
 use crate::{cpu, kafka, warm_up};

@@ -1,11 +1,11 @@
 //! A producer that follows its partition's leader, and writes for as long as something else takes.
 
 use super::cluster::BROKERS;
+use crate::interrupt::pause;
 use crate::kafka;
 use crate::leaders::metadata;
 use crate::load::histogram;
-use crate::nodes::{WAIT_MAX, connect};
-use crate::workload::pause;
+use crate::poll::{WAIT_MAX, connect};
 use hdrhistogram::Histogram;
 use std::io::{self, Write};
 use std::net::SocketAddr;

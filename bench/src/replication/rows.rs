@@ -3,11 +3,13 @@
 use super::cluster::{BROKERS, Cluster};
 use super::producer::Producer;
 use super::{Args, Figures};
+use crate::interrupt::pause;
 use crate::load::{Frames, Length, Load, Replies, ms};
-use crate::nodes::{run_to_end, wait_until};
+use crate::nodes::run_to_end;
 use crate::page_cache;
+use crate::poll::wait_until;
 use crate::server::Kind;
-use crate::workload::{NoGate, pause};
+use crate::workload::NoGate;
 use crate::{cpu, kafka};
 use bytes::Bytes;
 use nix::sys::signal::Signal;

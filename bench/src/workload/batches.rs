@@ -1,12 +1,12 @@
 //! Sends batches to the partitions of one topic: what the producing workloads share.
 
 use super::{Ground, Measured};
-use crate::child::Kind;
 use crate::floor::{self, Floor};
 use crate::kafka;
 use crate::load::{Frames, Gate, Length, Load, Outcome, Replies};
 use crate::payload::{Durability, Payload};
 use crate::schedule::{Pace, Schedule, Share, Usual};
+use crate::serve_args::Kind;
 use crate::target::Target;
 use bytes::Bytes;
 use std::io;

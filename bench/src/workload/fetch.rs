@@ -2,12 +2,12 @@
 
 use super::batches::NoGate;
 use super::{Ground, Measured, Unit, Work};
-use crate::child::Kind;
 use crate::floor::{self, Floor};
 use crate::kafka;
 use crate::load::{Frames, Gate, Length, Load, Replies};
 use crate::payload::Payload;
 use crate::schedule::{Schedule, Share, Usual};
+use crate::serve_args::Kind;
 use crate::target::Target;
 use bytes::Bytes;
 use std::fs::File;

@@ -2,6 +2,7 @@
 
 use super::{Ground, Measured, Unit, Work};
 use crate::interrupt;
+use crate::interrupt::pause;
 use crate::load::{Gate, histogram};
 use crate::schedule::Share;
 use crate::target::Target;
@@ -76,14 +77,4 @@ pub fn open_and_ask(on: &Target, latency: &mut hdrhistogram::Histogram<u64>) -> 
     }
     let _ = latency.record(begun.elapsed().as_nanos() as u64);
     Ok(connection)
-}
-
-/// Sleeps, unless Ctrl-C comes.
-pub fn pause(time: Duration) -> io::Result<()> {
-    let end = Instant::now() + time;
-    while Instant::now() < end {
-        interrupt::check()?;
-        std::thread::sleep(end.saturating_duration_since(Instant::now()).min(Duration::from_millis(200)));
-    }
-    Ok(())
 }

@@ -25,7 +25,6 @@ mod transactions;
 
 pub use batches::NoGate;
 pub use capacity::{DISK_AT_LIMIT, GENERATOR_AT_LIMIT};
-pub use idle::pause;
 pub use steady::{BATCHES_PER_SECOND, DROPPED, GENERATOR_BUSY};
 
 use crate::floor::Floor;

@@ -1,8 +1,9 @@
 //! Watches what an overload does to the brokers: their memory, the ISRs, and a group's membership.
 
+use super::Measured;
 use super::member::{self, Member, Protocol};
 use super::steady::join;
-use super::{Measured, pause};
+use crate::interrupt::pause;
 use crate::leaders;
 use crate::target::Target;
 use std::collections::BTreeSet;

@@ -94,6 +94,30 @@ fn imports_between_the_folders_of_a_module_point_down() {
 }
 
 #[test]
+fn imports_between_the_modules_of_the_bench_point_down() {
+    let sources = sources_in("bench/src");
+    let orders = [("", BENCH_MODULES), ("campaign", CAMPAIGN_MODULES)];
+    let wrong = orders.map(|(parent, order)| bench_imports_that_point_up(&sources, parent, order)).concat();
+    assert!(wrong.is_empty(), "imports that point up:\n{}", wrong.join("\n"));
+}
+
+#[test]
+fn planted_imports_that_point_up_in_the_bench_are_found() {
+    let sources = [
+        ("bench/src/a.rs", "use crate::{b::X, a};"),
+        ("bench/src/b/x.rs", "use crate::a::X; use super::y::Y;"),
+        ("bench/src/b/y.rs", "use super::x::X;"),
+        ("bench/src/new.rs", ""),
+    ]
+    .map(|(path, text)| Source { path: path.into(), text: text.into() });
+    assert_eq!(
+        bench_imports_that_point_up(&sources, "", &["a", "b"]),
+        ["bench/src/a.rs: b", "bench/src/new.rs: its module is not listed"]
+    );
+    assert_eq!(bench_imports_that_point_up(&sources, "b", &["x", "y"]), ["bench/src/b/x.rs: y"]);
+}
+
+#[test]
 fn pure_modules_do_not_use_the_ring() {
     let sources = sources();
     for name in PURE {

@@ -47,9 +47,14 @@ pub fn sources() -> Vec<Source> {
 }
 
 fn read_sources() -> Vec<Source> {
+    sources_in("src")
+}
+
+/// The same for another directory of the repository.
+pub fn sources_in(directory: &str) -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut found = Vec::new();
-    collect(&root.join("src"), &mut found);
+    collect(&root.join(directory), &mut found);
     let mut sources: Vec<Source> = found
         .into_iter()
         .map(|path| Source {
@@ -61,7 +66,7 @@ fn read_sources() -> Vec<Source> {
     // The code generator runs inside build.rs and is no part of the broker.
     sources.retain(|source| !source.path.starts_with("src/protocol/codegen") && !source.path.ends_with("build.rs"));
     sources.retain(|source| !for_tests.iter().any(|path| source.path.starts_with(path)));
-    assert!(sources.len() > 10, "src/ was not found");
+    assert!(sources.len() > 10, "{directory} was not found");
     sources
 }
 

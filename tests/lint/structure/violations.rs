@@ -42,6 +42,28 @@ pub fn folder_imports_that_point_up(sources: &[Source], parent: &str, order: &[&
     wrong
 }
 
+/// `path: what` for each import of a later module of `bench/src/PARENT`, and for each module that `order` lacks.
+pub fn bench_imports_that_point_up(sources: &[Source], parent: &str, order: &[&str]) -> Vec<String> {
+    let mut wrong = Vec::new();
+    let absolute = if parent.is_empty() { "crate::".to_owned() } else { format!("crate::{parent}::") };
+    for source in sources {
+        let Ok(below) = source.path.strip_prefix(format!("bench/src/{parent}")) else { continue };
+        let module = below.to_str().and_then(first_name).unwrap_or_default();
+        let Some(own) = order.iter().position(|name| *name == module) else {
+            if !["main", "mod"].contains(&module) {
+                wrong.push(format!("{}: its module is not listed", source.path.display()));
+            }
+            continue;
+        };
+        let (code, depth) = (source.code(), below.iter().count() - usize::from(below.ends_with("mod.rs")));
+        for prefix in [&absolute, &"super::".repeat(depth)] {
+            let upward = names_after(&code, prefix).into_iter().filter(|name| order[own + 1..].contains(name));
+            wrong.extend(upward.map(|name| format!("{}: {name}", source.path.display())));
+        }
+    }
+    wrong
+}
+
 /// `path:line: what` for each use of something that only `ring` may name.
 pub fn uses_outside_ring(sources: &[Source], words: &[&str]) -> Vec<String> {
     let mut wrong = Vec::new();

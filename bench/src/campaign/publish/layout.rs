@@ -1,7 +1,6 @@
 //! The file that describes the manual's tables, and names the campaigns with their workloads.
 
-use crate::campaign::plan::{self, Item, Plan, in_file};
-use crate::campaign::program::Program;
+use crate::campaign::plan::{self, Item, Plan, Program, in_file};
 use clap::ValueEnum;
 use serde::Deserialize;
 use std::io;

@@ -98,7 +98,8 @@ impl<'a> Renderer<'a> {
             let over_kafka = Cell { over: "Kafka".to_owned(), ..Cell::default() };
             let sign = if matches!(worst, Worst::Highest) { 1.0 } else { -1.0 };
             let ranked = |row: Cell| Some((sign * self.spread(&self.table.cell(&row, &over_kafka))?.median, row));
-            rows = Vec::from_iter(rows.into_iter().filter_map(ranked).max_by(|a, b| a.0.total_cmp(&b.0)).map(|it| it.1));
+            rows =
+                Vec::from_iter(rows.into_iter().filter_map(ranked).max_by(|a, b| a.0.total_cmp(&b.0)).map(|it| it.1));
         }
         // Left as it is, the row is reported as one without figures.
         if rows.is_empty() { vec![row.clone()] } else { rows }
@@ -173,7 +174,8 @@ impl<'a> Renderer<'a> {
         for (record_bytes, figure) in &sizing.records {
             let rows = self.expand(&Cell { figure: figure.clone(), ..Cell::default() });
             let rates = rows.iter().filter_map(|row| self.spread(&self.table.cell(row, &Cell::default())));
-            let lowest = rates.map(|rate| rate.median).reduce(f64::min).ok_or_else(|| format!("no run has {figure}"))?;
+            let lowest =
+                rates.map(|rate| rate.median).reduce(f64::min).ok_or_else(|| format!("no run has {figure}"))?;
             text += &format!("{record_bytes}\t{}\n", number(lowest).replace(',', ""));
         }
         Ok(text)

@@ -49,7 +49,10 @@ fn variants() -> [Run; 2] {
 fn a_row_can_stand_for_all_variants_of_a_figure_or_for_the_least_favourable() {
     let titles = |keys: &str| {
         let (text, _) = rendered(&format!("rows=[{{workload='w', title='R', {keys}}}]"), &variants()).ok()?;
-        Some(Vec::from_iter(text.lines().filter_map(|line| Some(line.strip_prefix("| R ")?.split_once(" |")?.0))).concat())
+        Some(
+            Vec::from_iter(text.lines().filter_map(|line| Some(line.strip_prefix("| R ")?.split_once(" |")?.0)))
+                .concat(),
+        )
     };
     assert_eq!(titles("figure='rate: *'").unwrap(), "(ext4)(xfs)");
     assert_eq!(titles("figure='rate: *', worst='highest'").unwrap(), "(ext4)");

@@ -1,5 +1,5 @@
 use super::*;
-use crate::child::{Kind, ServeArgs};
+use crate::serve_args::{Kind, ServeArgs};
 use crate::target::Gauge;
 use crate::workload::Workload;
 use std::net::{Ipv4Addr, TcpListener};
