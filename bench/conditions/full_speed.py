@@ -10,7 +10,7 @@ from measure import cpu_seconds
 
 from .cluster import Cluster
 from .machine import CPUS, sent_bytes, unused_cpu_seconds
-from .session import JIT_LOAD, Client, Figure, Row, Session, client, warm_up
+from .session import JIT_LOAD, Client, Figure, Row, Session, client, in_turn, warm_up
 
 PARTITIONS, RECORD_BYTES, SMALL_RECORD_BYTES = 100, 1000, 100
 CLIENTS = ["bench", "franz-go"]
@@ -119,7 +119,7 @@ def sustained(session: Session, replicas: int) -> Iterator[Figure]:
         warm_up_kafka(session)
         for file_system in options.file_systems:
             with session.contenders(file_system, replicas) as clusters:
-                for name, cluster in [(name, cluster) for name in options.clients for cluster in clusters] * options.runs:
+                for name, cluster in in_turn([(name, cluster) for name in options.clients for cluster in clusters], options.runs):
                     with load(session, cluster, file_system, name) as running:
                         running.fill(options.cache_mb << 20)
                         used = running.measure(options.seconds)

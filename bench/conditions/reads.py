@@ -17,7 +17,7 @@ from harness.process import run
 
 from .cluster import Cluster
 from .machine import BROKER_CPU, congestion_control, sent_bytes
-from .session import JIT_LOAD, Figure, Row, Session, warm_up
+from .session import JIT_LOAD, Figure, Row, Session, in_turn, warm_up
 
 PARTITIONS, FETCH_BYTES = 4, 1 << 20
 FIND_COORDINATOR = (10, 3)
@@ -124,7 +124,7 @@ def measure(session: Session) -> Iterator[Figure]:
             for cluster in clusters if options.kafka_libs else []:
                 # The first group creates the offsets topic.
                 cluster.leader.try_ask(FIND_COORDINATOR, Key="bench", KeyType=0)
-            for cluster in clusters * options.runs:
+            for cluster in in_turn(clusters, options.runs):
                 with written(session, cluster, file_system) as topic:
                     yield from read_all(topic, file_system, consumers)
 

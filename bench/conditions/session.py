@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
+from typing import TypeVar
 
 from harness.process import die_with_us
 
@@ -19,6 +20,7 @@ from .machine import Machine
 JIT_LOAD = "JIT % of a core"
 SETTLED_JIT_LOAD = 0.03
 
+T = TypeVar("T")
 #: The server, the figure's name, and its value in one round.
 Figure = tuple[str, str, float]
 
@@ -85,6 +87,11 @@ class Session:
 
     def warm_up_note(self) -> str:
         return f" Kafka's JVM warmed up for at most {self.options.warm_up:g} s per kind of load." if self.options.kafka_libs else ""
+
+
+def in_turn(items: Sequence[T], rounds: int) -> list[T]:
+    """Every second round runs backwards, so that no broker always comes first."""
+    return [item for number in range(rounds) for item in items[:: -1 if number % 2 else 1]]
 
 
 def warm_up(cluster: Cluster, seconds: float, step: Callable[[], object]) -> None:
