@@ -10,9 +10,11 @@ mod campaign;
 mod cgroup;
 mod child;
 mod client;
+mod codec;
 mod compressed;
 mod controllers;
 mod cpu;
+mod drive;
 mod echo;
 mod figures;
 mod floor;
@@ -20,11 +22,13 @@ mod how;
 mod interrupt;
 mod kafka;
 mod leaders;
+mod link;
 mod load;
 mod node;
 mod nodes;
 mod page_cache;
 mod payload;
+mod poll;
 mod progress;
 mod ratios;
 mod ready;
@@ -33,6 +37,7 @@ mod replication;
 mod ring_echo;
 mod schedule;
 mod security;
+mod serve_args;
 mod server;
 mod socket;
 mod stalls;
@@ -59,7 +64,7 @@ enum Command {
     Workload(Box<workload::Workload>),
     /// Runs the workloads of a file on corelog, Apache Kafka and the floors (bare I/O loops), interleaved.
     Campaign(campaign::Args),
-    /// Measures the tables of docs/PERFORMANCE.md and the README's chart, and writes them.
+    /// Measures the tables of bench/RESULTS.md, docs/PERFORMANCE.md and the README, and writes them.
     Publish(campaign::PublishArgs),
     /// Renders campaign results as tables and plots.
     Report(campaign::ReportArgs),
@@ -92,7 +97,13 @@ enum Command {
     Node(node::Args),
     /// One of the bare loops (started by the commands above as their own process).
     #[command(hide = true)]
-    Serve(child::ServeArgs),
+    Serve(serve_args::ServeArgs),
+    /// One run of a workload on an existing topic (started by `realistic.py`).
+    #[command(hide = true)]
+    Drive(drive::Args),
+    /// A network device that delays packets (started by `realistic.py`).
+    #[command(hide = true)]
+    Link(link::Args),
 }
 
 /// As many descriptors as are allowed: each connection needs one, and servers inherit the limit.
@@ -135,6 +146,8 @@ fn main() {
         Command::Controllers(args) => controllers::run(&args),
         Command::Node(args) => node::run(&args),
         Command::Serve(args) => child::serve(&args),
+        Command::Drive(args) => drive::run(&args),
+        Command::Link(args) => link::run(&args),
     });
     match outcome {
         Ok(()) => {}

@@ -2,10 +2,9 @@
 //! list of values, there is a workload for each of them.
 
 use super::openmessaging;
-use super::program::Program;
 use crate::how::Once;
 use crate::workload::Workload;
-use clap::{Args, Parser, ValueEnum};
+use clap::{Args, ValueEnum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -48,6 +47,25 @@ pub enum Job {
     Program(Program),
 }
 
+/// A workload that runs as a process, with servers of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Program {
+    Replication,
+    Controllers,
+    Compressed,
+    Faults,
+    Isolation,
+    Mqtt,
+    /// Runs through `realistic::run`.
+    Realistic,
+    Registry,
+    Search,
+    Tiering,
+    TieringScale,
+    /// `simulation --counts`, which lies beside corelog's binary.
+    Counts,
+}
+
 impl Item {
     pub fn new(name: String, args: Vec<String>, job: Job) -> Self {
         let (varied, below) = Default::default();
@@ -87,23 +105,6 @@ fn take_rounds(table: &mut Table) -> Result<Option<usize>, String> {
         Some(Value::Integer(n)) if n >= 1 => Ok(Some(n as usize)),
         Some(_) => Err("rounds must be a number of at least one".to_owned()),
     }
-}
-
-/// A subcommand by itself.
-#[derive(Parser)]
-#[command(no_binary_name = true)]
-struct Only {
-    #[command(subcommand)]
-    workload: Workload,
-}
-
-/// The workload that these flags describe.
-///
-/// # Errors
-/// What is wrong with them.
-pub fn workload_of(args: &[String]) -> Result<Workload, String> {
-    let parsed = Only::try_parse_from(args).map_err(|error| error.to_string())?;
-    Ok(parsed.workload)
 }
 
 impl Plan {
@@ -187,7 +188,7 @@ fn of(table: &Table) -> Result<Vec<Item>, String> {
     let item = |(args, varied): (Vec<String>, BTreeMap<String, String>)| {
         let job = match program {
             Some(program) => Job::Program(program),
-            None => Job::Load(workload_of(&args).map_err(wrong)?.into()),
+            None => Job::Load(Workload::of(&args).map_err(wrong)?.into()),
         };
         let name = varied.iter().fold(family.clone(), |name, (key, value)| format!("{name}, {key} {value}"));
         Ok(Item { family: family.clone(), varied, rounds, below: below.clone(), ..Item::new(name, args, job) })
