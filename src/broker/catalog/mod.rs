@@ -3,6 +3,7 @@
 mod groups;
 mod offsets;
 mod schemas;
+mod version;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -20,6 +21,7 @@ use schemas::Schemas;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
+use version::write_version;
 
 /// Report only so many consecutive failures: the first ones usually come from a coordinator that is loading.
 const FAILURES_BEFORE_WARNING: u32 = 3;
@@ -85,12 +87,12 @@ impl Writer {
         let client = NodeClient::new(&self.node, "corelog-catalog");
         let leader = LedPartitions { client: &client, image: &image, id: self.node.shared().identity.node_id };
         let broker = self.write_broker(&leader, storage, generation).await;
-        cluster.and(broker).and(self.schemas.write(&leader, storage, (generation, self.node.now().wall)).await)
+        cluster.and(broker).and(self.schemas.write(&self.node, &leader, storage, generation).await)
     }
 
     /// The live corelog broker with the lowest id does this.
     async fn write_cluster(&mut self, storage: &RemoteStorage, generation: u32) -> Result<()> {
-        let (image, identity, now) = (self.node.image(), &self.node.shared().identity, self.node.now().wall);
+        let (image, identity) = (self.node.image(), &self.node.shared().identity);
         // Only corelog reports its log ends.
         let candidates = image.live_brokers().filter(|it| it.id == identity.node_id || it.reports_log_ends());
         if candidates.map(|broker| broker.id).min() != Some(identity.node_id) {
@@ -105,8 +107,7 @@ impl Writer {
         let (source, shared, written) = (image.clone(), self.node.shared().clone(), self.cluster.clone());
         let (catalog, changed) = runtime::blocking_in_background(move || {
             let catalog = describe_cluster(&source, &shared);
-            let changed = (written.as_deref() != Some(&catalog))
-                .then(|| catalog::encode(&ClusterCatalog { metadata_offset: source.offset().0, ..catalog.clone() }));
+            let changed = (written.as_deref() != Some(&catalog)).then(|| catalog::encode(&catalog));
             (Arc::new(catalog), changed)
         })
         .await;
@@ -115,7 +116,7 @@ impl Writer {
             (self.image, self.cluster) = (None, Some(Arc::default()));
             let subject = Subject::Cluster { cluster: catalog::escaped(&catalog.cluster_id), generation };
             let series = self.cluster_series.get_or_insert_with(|| Series::new(subject));
-            series.write(storage, Stored { generation, written_at_ms: now.0, content }).await?;
+            write_version(&self.node, series, storage, generation, content).await?;
         }
         (self.image, self.cluster) = (Some(image), Some(catalog));
         Ok(())
@@ -182,8 +183,6 @@ fn describe_cluster(image: &MetadataImage, shared: &SharedServices) -> ClusterCa
     let encoded = records.filter_map(|record| record.encode_for(image.metadata_version()).ok());
     ClusterCatalog {
         cluster_id: shared.identity.cluster_id.to_string(),
-        // Set when it is written: a later offset alone is no change.
-        metadata_offset: 0,
         default_retention: retention.iter().map(|(key, value)| ((*key).to_owned(), value.to_string())).collect(),
         brokers: image.brokers().map(|broker| broker.id.0).collect(),
         next_producer_id: image.producer_ids().map_or(0, |block| block.next.0),

@@ -2,15 +2,16 @@
 
 use super::Result;
 use super::offsets::{LedPartitions, Listed};
+use super::version::write_version;
 use bytes::Bytes;
-use corelog_base::{LeaderEpoch, Offset, TimestampMs, Uuid};
+use corelog_base::{LeaderEpoch, Offset, Uuid};
 use corelog_cluster::peer::leader::{FetchOptions, Leader, OffsetSpec};
 use corelog_record::FetchedBatches;
 use corelog_registry::TOPIC;
-use corelog_remote_storage::catalog::{self, Series, Stored, Subject, version_1};
+use corelog_remote_storage::catalog::{self, Series, Subject, version_1};
 use corelog_remote_storage::{OBJECT_BYTES_MAX, RemoteStorage};
 use corelog_ring::runtime;
-use corelog_server::local::NodeClient;
+use corelog_server::local::{LocalNode, NodeClient};
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 
@@ -31,9 +32,10 @@ impl Schemas {
     /// The stored copy may be the only one, so a newer version needs intact batches that account for all its keys.
     pub async fn write(
         &mut self,
+        node: &LocalNode,
         led: &LedPartitions<'_>,
         storage: &RemoteStorage,
-        (generation, now): (u32, TimestampMs),
+        generation: u32,
     ) -> Result<()> {
         // A registry uses only the first partition.
         let end = led.list_all(TOPIC, OffsetSpec::HighWatermark).await?.into_iter().find(|it| it.id.partition == 0);
@@ -54,7 +56,7 @@ impl Schemas {
         let new = copy.clone();
         let missing = runtime::blocking_in_background(move || count_missing_keys(stored, new)).await;
         match missing.map_err(|error| format!("cannot copy {TOPIC}: {error}"))? {
-            0 => series.write(storage, Stored { generation, written_at_ms: now.0, content: copy }).await?,
+            0 => write_version(node, series, storage, generation, copy).await?,
             missing => Err(format!(
                 "{TOPIC} lacks {missing} record(s) that its copy has. Register them again, or move {} away to accept their loss",
                 storage.object_url(&place)

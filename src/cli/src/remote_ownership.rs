@@ -47,6 +47,10 @@ pub(crate) fn mark_as_recovered(config: &Config, is_read_only: bool) -> Result<(
     written.map_err(|error| format!("Cannot write to {}: {error}", dir.display()))
 }
 
+pub(crate) fn is_copy(config: &Config) -> bool {
+    config.log_dirs.iter().find_map(|dir| OwnerFile::read(dir).ok()?).is_some_and(|file| file.generation == READ_ONLY)
+}
+
 /// The cluster whose store the node reads, if it is a copy under another id.
 pub(crate) fn source_of_copy(config: &Config) -> Option<String> {
     config.log_dirs.iter().find_map(|dir| OwnerFile::read(dir).ok()??.source)

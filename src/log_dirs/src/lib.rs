@@ -3,6 +3,7 @@
 //! the server's `shard::log_dirs`.
 
 mod absent;
+pub mod catalog_time;
 pub mod feature_levels;
 pub mod features;
 mod format;

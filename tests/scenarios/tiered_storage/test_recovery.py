@@ -717,6 +717,8 @@ def test_a_rehearsal_passes_the_segments_that_the_owner_has_deleted(make_node, r
     topic = Topic(original, "t").write(30).wait_until_remote()
     wait_for_catalog(root, b'"t"')
     as_printed("rehearse", copy, root)
+    refused = run([CORELOG, "stray-logs", "-c", properties_file(copy), "--drop-remote", "AAAAAAAAAAAAAAAAAAAAAw"], check=False)
+    assert refused.code == 1 and "read-only copy" in refused.err
     delete_records(topic, 20)
     wait_for(lambda: topic.segment_starts(root) == [20], "the deletions")
     same_topic(topic, started(copy))
@@ -729,7 +731,7 @@ def test_a_rehearsal_passes_the_segments_that_the_owner_has_deleted(make_node, r
 def test_separate_brokers_that_take_the_store_hold_every_topic_each_time(make_cluster, root):
     cluster = make_cluster(CORELOG_NODE, controllers=[CORELOG_NODE], **plugin_properties(root, 1)).start()
     Topic(cluster, "t").write(10).wait_until_remote()
-    for round in range(2):
+    for round in range(3):
         local = Topic(cluster, f"local{round}", **LOCAL).write(20)
         cluster[1].stop()
         run([CORELOG, "storage", "take-ownership", "--config", cluster[1].file])
@@ -737,8 +739,9 @@ def test_separate_brokers_that_take_the_store_hold_every_topic_each_time(make_cl
         assert local.configure(retention_ms=1) == 0
         let_retention_run(cluster, f"new{round}", **LOCAL)
         local.check_records()
-        wait_for(lambda: accept("accept", cluster[1]).code == 0, "the end of the hold")
-        local.wait_for_offset(EARLIEST, 20)
+        if round != 1:  # the last round begins under the hold of the one before
+            wait_for(lambda: accept("accept", cluster[1]).code == 0, "the end of the hold")
+            local.wait_for_offset(EARLIEST, 20)
     cluster[1].restart()
     assert "recovery_hold" not in health(cluster[1])
 
@@ -881,11 +884,12 @@ def test_the_oldest_records_that_a_half_copied_bucket_lacks_are_named_and_served
     same_topic(topic, node).check_records()
 
 
-@pytest.mark.parametrize("is_store_down", [False, True])
-def test_a_snapshot_is_noticed_by_the_catalog_although_its_partitions_uploaded_nothing_more(minio, make_node, tmp_path, is_store_down):
+@pytest.mark.parametrize("failure", [None, (503, "ServiceUnavailable"), (403, "InvalidAccessKeyId")], ids=str)
+def test_a_snapshot_is_noticed_by_the_catalog_although_its_partitions_uploaded_nothing_more(minio, make_node, tmp_path, failure):
     with Proxy(minio) as proxy:
         node = started(make_node(**(bucket := minio.bucket()).properties(proxy.port)))
         topics = [Topic(node, "t").write(20).wait_until_remote(), Topic(node, "local", **LOCAL).write(20)]
+        wait_for((node.broker.data / "corelog-catalog-time").exists, "the first catalog")
         node.broker.restart(log_initial_task_delay_ms=3_600_000)
         assert topics[1].configure(retention_ms=1) == 0
         node.broker.stop()
@@ -897,15 +901,69 @@ def test_a_snapshot_is_noticed_by_the_catalog_although_its_partitions_uploaded_n
         node.broker.stop()
         shutil.rmtree(node.broker.data)
         (tmp_path / "snapshot").rename(node.broker.data)
-        proxy.fault = lambda *_: (503, "ServiceUnavailable") if is_store_down else None
+        proxy.fault = lambda *_: failure
         node.broker.start(log_initial_task_delay_ms=0)
-        if is_store_down:
+        if failure:
+            node.broker.restart()
             wait_for(lambda: "retention waits" in json.dumps(health(node.broker)), "the warning", 120)
             proxy.fault = lambda *_: None
         wait_for(lambda: "recovery_hold" in health(node.broker), "the hold")
         let_retention_run(node, "new", **LOCAL)
         [same_topic(topic, node).check_records() for topic in topics]
         assert len(bucket.keys(".log")) == 2
+
+
+@pytest.mark.parametrize("later", ["schema", "damaged catalog"])
+def test_a_running_snapshot_is_noticed_once_by_one_later_version_of_the_catalog(make_node, root, tmp_path, later):
+    node = started(make_node(**REGISTRY))
+    topic, registry = Topic(node, "t").write(10).wait_until_remote(), Registry(node.broker)
+    last_id = registry.register("first", record("first"))
+    wait_for_catalog(root, b"first")
+    node.broker.process.send_signal(signal.SIGSTOP)
+    shutil.copytree(node.broker.data, tmp_path / "snapshot", ignore=shutil.ignore_patterns("*.sock"))
+    node.broker.process.send_signal(signal.SIGCONT)
+    if later == "schema":
+        last_id = registry.register("later", record("later"))
+    else:
+        Topic(node, "later", **LOCAL)
+    wait_for_catalog(root, b"later")
+    node.broker.kill()
+    if later == "damaged catalog":
+        [file.write_bytes(content[:-1]) for file, content in catalog(root, "cluster").items() if b"later" in content]
+    shutil.rmtree(node.broker.data)
+    (tmp_path / "snapshot").rename(node.broker.data)
+    started(node)
+    wait_for(lambda: "recovery_hold" in health(node.broker), "the hold")
+    assert Registry(node.broker).register("new", record("new")) > last_id
+    wait_for(lambda: accept("accept", node.broker).code == 0, "the end of the hold")
+    Topic(node, "newest", **LOCAL)
+    wait_for_catalog(root, b"newest")
+    node.broker.restart()
+    let_retention_run(node, "new", **LOCAL)
+    assert "recovery_hold" not in health(node.broker)
+    same_topic(topic, node).check_records()
+
+
+def test_a_disk_that_returns_after_its_snapshot_has_run_serves_its_own_records(make_node, root, tmp_path):
+    topic = Topic(started(node := make_node()), "t").write(10).wait_until_remote()
+    node.broker.stop()
+    shutil.copytree(node.broker.data, tmp_path / "snapshot")
+    same_topic(topic, started(node)).write(5)
+    node.broker.stop()
+    node.broker.data.rename(tmp_path / "original")
+    (tmp_path / "snapshot").rename(node.broker.data)
+    started(node).broker.stop()  # for a later leader epoch than the original's
+    producer = KafkaProducer(bootstrap_servers=started(node).broker.address)
+    assert [producer.send("t", b"other" * 30).get(60).offset for _ in range(20)] == list(range(10, 30))
+    producer.close()
+    same_topic(topic, node, 30).wait_until_remote()
+    node.broker.stop()
+    objects = topic.objects(root)
+    shutil.rmtree(node.broker.data)
+    (tmp_path / "original").rename(node.broker.data)
+    same_topic(topic, started(node), 15).write(10).check_records()
+    wait_for_error(node, "snapshot of the disk")
+    assert topic.objects(root) == objects
 
 
 def test_an_empty_partition_of_a_recovered_node_takes_writes_while_the_store_is_down(minio, make_node, tmp_path):

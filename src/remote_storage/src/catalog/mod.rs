@@ -22,9 +22,6 @@ pub type Configs = BTreeMap<String, String>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterCatalog {
     pub cluster_id: String,
-    /// Of the metadata that it describes. A node whose metadata ends before that is from a snapshot.
-    #[serde(default)]
-    pub metadata_offset: i64,
     /// The registered brokers. The [`BrokerCatalog`] of any other is out of date.
     pub brokers: Vec<i32>,
     pub next_producer_id: i64,

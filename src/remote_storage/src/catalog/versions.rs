@@ -74,32 +74,54 @@ impl Series {
         zeros + SLOTS * ((sequence >> (zeros + 1)) % u64::from(self.sets())) as u32
     }
 
-    /// The first slots of the sets have one of the last two versions.
-    async fn read_last(&self, storage: &RemoteStorage) -> Result<Header> {
+    /// The last intact header, and whether a damaged object may be a later version. It needs no listing.
+    async fn read_last(&self, storage: &RemoteStorage) -> Result<(Header, bool)> {
+        let read_slot = async |slot, last: &mut Header| match read(storage, self.object(slot)).await {
+            Ok(Some((header, _))) if header.written_at_ms > last.written_at_ms => {
+                *last = header;
+                Ok(false)
+            }
+            Ok(_) => Ok(false),
+            Err(error) if error.kind == ErrorKind::Corrupt => Ok(true),
+            // S3 denies the read of a missing object to those who may not list.
+            Err(error) if error.kind == ErrorKind::Misconfigured => Ok(false),
+            Err(error) => Err(error),
+        };
+        // The first slots of the sets have the last odd version.
         let mut last = Header::default();
         for set in 0..self.sets() {
-            match read(storage, self.object(set * SLOTS)).await {
-                Ok(Some((header, _))) if header.written_at_ms > last.written_at_ms => last = header,
-                Ok(_) => {}
-                // S3 denies the read of a missing object to those who may not list.
-                Err(error) if matches!(error.kind, ErrorKind::Corrupt | ErrorKind::Misconfigured) => {}
-                Err(error) => return Err(error),
+            read_slot(set * SLOTS, &mut last).await?;
+        }
+        loop {
+            let sequence = last.sequence;
+            let is_damaged = read_slot(self.slot_of(sequence.wrapping_add(1)), &mut last).await?;
+            if last.sequence == sequence {
+                return Ok((last, is_damaged));
             }
         }
-        Ok(last)
     }
 
-    /// The last intact version, without a listing.
-    pub async fn latest(&self, storage: &RemoteStorage) -> Result<Option<Stored<Bytes>>> {
-        let sequence = self.read_last(storage).await?.sequence;
-        let mut latest = None;
-        for slot in [sequence, sequence.wrapping_add(1)].map(|sequence| self.slot_of(sequence)) {
-            match newest(storage, &[self.object(slot)], i64::MAX, &mut Vec::new()).await {
-                Err(error) if error.kind == ErrorKind::Misconfigured => {}
-                read => latest = latest.into_iter().chain(read?).max_by_key(Stored::order),
+    /// When the owner of `generation` wrote the last version. An error of kind `Corrupt` if that version is damaged.
+    pub async fn last_written_at(&self, storage: &RemoteStorage, generation: u32) -> Result<Option<i64>> {
+        match self.read_last(storage).await? {
+            (_, true) => {
+                let objects = storage.object_url(&self.subject.prefix());
+                Err(StorageError::corrupt(format!("the last version of {objects}* is damaged")))
             }
+            (last, false) => Ok((last.generation == generation).then_some(last.written_at_ms)),
         }
-        Ok(latest)
+    }
+
+    /// The time that a version gets which is written at `now_ms`.
+    pub async fn next_written_at(&mut self, storage: &RemoteStorage, now_ms: i64) -> Result<i64> {
+        Ok(now_ms.max(self.last(storage).await?.written_at_ms.saturating_add(1)))
+    }
+
+    async fn last(&mut self, storage: &RemoteStorage) -> Result<Header> {
+        Ok(match self.last {
+            Some(last) => last,
+            None => *self.last.insert(self.read_last(storage).await?.0),
+        })
     }
 
     fn object(&self, slot: u32) -> String {
@@ -108,15 +130,11 @@ impl Series {
 
     /// The version counts only when it has been read back. Until then each attempt goes to the same object.
     pub async fn write(&mut self, storage: &RemoteStorage, version: Stored<Bytes>) -> Result<()> {
-        let last = match self.last {
-            Some(last) => last,
-            None => self.read_last(storage).await?,
-        };
         let mut header = Header {
             version: FORMAT_VERSION,
             generation: version.generation,
-            sequence: last.sequence.wrapping_add(1),
-            written_at_ms: version.written_at_ms.max(last.written_at_ms.saturating_add(1)),
+            sequence: self.last(storage).await?.sequence.wrapping_add(1),
+            written_at_ms: self.next_written_at(storage, version.written_at_ms).await?,
             crc32c: 0,
         };
         let (store, name) = (storage.clone(), self.object(self.slot_of(header.sequence)));
@@ -132,7 +150,6 @@ impl Series {
             }
             Ok(header)
         };
-        self.last = Some(last);
         self.last = Some(storage.spawn(write).await?);
         Ok(())
     }

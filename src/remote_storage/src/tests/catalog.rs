@@ -13,8 +13,7 @@ fn any_damaged_version_leaves_the_latest_or_the_one_before_it() {
         let mut series = Series::new(subject.clone());
         for number in 1..=300i64 {
             // The clock stands still, and the broker restarts now and then.
-            let has_restarted = random.random_ratio(1, 10);
-            if has_restarted {
+            if random.random_ratio(1, 10) {
                 series = Series::new(subject.clone());
             }
             let content = Bytes::from(number.to_string());
@@ -31,11 +30,13 @@ fn any_damaged_version_leaves_the_latest_or_the_one_before_it() {
             damaged[random.random_range(..intact.len())] ^= 1 << random.random_range(0..8);
             bucket.insert(&key, damaged.into());
             let left = latest(&mut notes).await;
-            assert!(
-                notes.len() == 1 && (left >= number - 1 || (has_restarted && left > 0)),
-                "{left} of {number}: {notes:?}"
-            );
+            assert!(notes.len() == 1 && left >= number - 1, "{left} of {number}: {notes:?}");
+            if left < number {
+                assert_eq!(series.last_written_at(&storage, 3).await.unwrap_err().kind, ErrorKind::Corrupt);
+            }
             bucket.insert(&key, intact);
+            assert_eq!(series.last_written_at(&storage, 3).await.unwrap(), Some(number));
+            assert_eq!(series.last_written_at(&storage, 4).await.unwrap(), None);
         }
         assert!(bucket.keys().len() <= 48);
     });

@@ -45,7 +45,7 @@ async fn start(shard: &Rc<Shard>, mut startup: Startup) -> Result<(), Failure> {
     let mut log = log.map_err(|error| Failure(error.to_string()))?;
     record_restore(shard, &mut log).await?;
     let image = Arc::new(log.image().clone());
-    let catalog_check = CatalogCheck::begin(shard, &image);
+    let catalog_check = CatalogCheck::begin(shard, &image).await;
     shard.metadata_writer.set_log(log);
     keep_missing_partitions(shard, &image, std::mem::take(&mut startup.known_dirs)).await;
     if !startup::open_logs(shard, &image).await {

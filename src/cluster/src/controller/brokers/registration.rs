@@ -61,7 +61,7 @@ pub fn register_broker(
     if recovery::is_read_only_copy(draft.image()) && recovery::has_owned_store(&broker.features) {
         draft.push(recovery::read_only_record(false));
     }
-    if !recovery::is_held(draft.image()) && recovery::has_taken_store(draft.image(), &broker.features) {
+    if recovery::has_taken_store(draft.image(), &broker.features) {
         tracing::warn!("broker {id} has taken the object store. {}", recovery::HOLD_ADVICE);
         draft.extend(recovery::hold_records(draft.image(), recovery::EPOCH_STEP));
     }

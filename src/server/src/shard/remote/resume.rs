@@ -21,6 +21,9 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// So many segments that begin before an offset are asked whether they contain it.
+const OVERLAPPING_SEGMENTS_MAX: usize = 8;
+
 /// The log of a leader that waits.
 #[derive(Clone)]
 pub struct ResumeRequest {
@@ -131,16 +134,31 @@ async fn has_last_batch(shard: &Shard, logs: &RemoteLogs, id: TopicIdPartition) 
     Some(compare.await == Some(true))
 }
 
-/// Whether the last segment in the cluster's own store ends after the log.
+/// Whether the last segment in the cluster's own store ends after the log. An error if a later history has replaced the log's end.
 pub(super) async fn is_behind_store(shard: &Rc<Shard>, request: ResumeRequest) -> Result<bool, String> {
     let Some(logs) = shard.shared.remote_logs.get() else { return Ok(false) };
     let compare = on_first_core(shard, logs, async move |metadata| {
         let storage = &metadata.logs.storage;
+        let read = async |segment: &RemoteSegment| storage.read_metadata(segment.clone()).await;
         let listed = storage.list_segments(&request.topic, request.id).await.map_err(|error| error.to_string())?;
-        let Some(last) = listed.into_iter().rfind(|it| it.is_complete) else { return Ok(false) };
-        let stored = storage.read_metadata(last.segment).await.map_err(|error| error.to_string())?;
-        let end = LogEnd::of_manifest(&stored);
-        Ok(request.end.offset < end.offset && request.end.is_behind(end) && metadata.is_own_store().await?)
+        let complete = Vec::from_iter(listed.into_iter().filter(|it| it.is_complete).map(|it| it.segment));
+        let Some(last) = complete.last() else { return Ok(false) };
+        let end = LogEnd::of_manifest(&read(last).await.map_err(|error| error.to_string())?);
+        if request.end.offset >= end.offset || !request.end.is_behind(end) || !metadata.is_own_store().await? {
+            return Ok(false);
+        }
+        let (Some(own_epoch), offset) = (request.end.epoch, request.end.offset.plus(-1)) else { return Ok(true) };
+        for segment in complete.iter().rev().filter(|it| it.start_offset <= offset).take(OVERLAPPING_SEGMENTS_MAX) {
+            let stored = match read(segment).await {
+                Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Corrupt) => continue,
+                read => read.map_err(|error| error.to_string())?,
+            };
+            let is_later = |(epoch, start): &(LeaderEpoch, Offset)| *start <= offset && *epoch > own_epoch;
+            if stored.end_offset >= offset && stored.leader_epochs.iter().any(is_later) {
+                return Err(format!("{segment} has another record at offset {offset}"));
+            }
+        }
+        Ok(true)
     });
     compare.await
 }

@@ -1,19 +1,21 @@
 //! Whether an only replica was started from a snapshot of its disk, which no peer can tell.
 //!
 //! A standalone node's metadata is in the same snapshot. So what one of its partitions finds applies to all, once in a process.
-//! The store's catalog tells too, if the lost history has changed a topic or any configuration.
+//! The store's catalog tells too, if the lost history has changed a topic, a schema or any configuration.
 
 use super::RemoteLogs;
+use super::metadata::Metadata;
 use super::resume::{ResumeRequest, is_behind_store};
 use crate::shard::{Shard, change_metadata};
-use corelog_base::{Instant, Offset, TimestampMs};
+use corelog_base::topic::SCHEMAS_TOPIC;
+use corelog_base::{Instant, TimestampMs};
 use corelog_cluster::controller::Decision;
 use corelog_cluster::peer::before;
-use corelog_log_dirs::tiered;
+use corelog_log_dirs::{catalog_time, tiered};
 use corelog_metadata::{MetadataImage, MetadataRecord, recovery};
-use corelog_remote_storage::StorageError;
-use corelog_remote_storage::catalog::{self, ClusterCatalog, Series, Subject};
-use corelog_remote_storage::ownership::READ_ONLY;
+use corelog_remote_storage::ErrorKind;
+use corelog_remote_storage::catalog::{self, Series, Subject};
+use corelog_remote_storage::ownership::{NotOwner, READ_ONLY, Standing};
 use corelog_ring::runtime;
 use futures_lite::future::or;
 use std::rc::Rc;
@@ -46,21 +48,26 @@ pub(super) fn is_pending(shard: &Shard) -> bool {
     !shard.shared.remote_logs.get().is_some_and(has_ended) || shard.shared.is_catalog_uncompared.load(Ordering::Relaxed)
 }
 
-/// Whether the store's catalog is newer than the metadata with which a standalone node has started.
+/// Whether the store's catalog is newer than the disk from which a standalone node has started.
 pub struct CatalogCheck {
     logs: Arc<RemoteLogs>,
-    series: Series,
-    metadata_offset: Offset,
+    generation: u32,
+    subjects: Vec<Subject>,
+    last_written: TimestampMs,
 }
 
 impl CatalogCheck {
-    /// Before the node changes `image`. Retention waits from now on. `None` for a node that has never owned a store.
-    pub fn begin(shard: &Shard, image: &MetadataImage) -> Option<Self> {
+    /// Retention waits from now on. `None` for a node that has never written a catalog.
+    pub async fn begin(shard: &Shard, image: &MetadataImage) -> Option<Self> {
         let logs = shard.shared.remote_logs.get()?.clone();
         let generation = logs.ownership.generation().filter(|generation| *generation != READ_ONLY)?;
-        let subject = Subject::Cluster { cluster: catalog::escaped(&shard.shared.identity.cluster_id), generation };
+        let dir = shard.shared.config.metadata_log_dir.clone();
+        let last_written = runtime::blocking(move || catalog_time::read(&dir)).await?;
+        let mut subjects =
+            vec![Subject::Cluster { cluster: catalog::escaped(&shard.shared.identity.cluster_id), generation }];
+        subjects.extend(image.topic_by_name(SCHEMAS_TOPIC).map(|topic| Subject::Schemas { topic_id: topic.id }));
         shard.shared.is_catalog_uncompared.store(true, Ordering::Relaxed);
-        Some(Self { logs, series: Series::new(subject), metadata_offset: image.offset() })
+        Some(Self { logs, generation, subjects, last_written })
     }
 
     /// Once the node has registered, and so can record a hold.
@@ -70,9 +77,9 @@ impl CatalogCheck {
     }
 
     async fn run(self, shard: &Rc<Shard>) {
-        let is_newer = loop {
-            match self.is_catalog_newer().await {
-                Ok(is_newer) => break is_newer,
+        let written = loop {
+            match self.read_written(shard).await {
+                Ok(written) => break written,
                 Err(error) => self.logs.set_retention_error(Some(format!(
                     "retention waits until the store's catalog shows that this disk is no older snapshot: {error}"
                 ))),
@@ -80,22 +87,39 @@ impl CatalogCheck {
             runtime::sleep(CATALOG_RETRY_PAUSE).await;
         };
         self.logs.set_retention_error(None);
-        if is_newer {
+        if written > self.last_written {
             tracing::warn!(
-                "the store's catalog is newer than this disk, which may be a snapshot. {}",
+                "the store's catalog may be newer than this disk, which is then a snapshot. {}",
                 recovery::HOLD_ADVICE
             );
             while !record(shard, Finding::Snapshot).await {
                 runtime::sleep(CATALOG_RETRY_PAUSE).await;
             }
+            let dir = shard.shared.config.metadata_log_dir.clone();
+            runtime::blocking(move || catalog_time::advance(&dir, written)).await;
         }
         shard.shared.is_catalog_uncompared.store(false, Ordering::Relaxed);
     }
 
-    async fn is_catalog_newer(&self) -> Result<bool, StorageError> {
-        let Some(latest) = self.series.latest(&self.logs.storage).await? else { return Ok(false) };
-        let parsed = runtime::blocking_in_background(move || latest.parse::<ClusterCatalog>()).await;
-        Ok(parsed.is_ok_and(|catalog| catalog.content.metadata_offset > self.metadata_offset.0))
+    /// When this generation last wrote the catalog. A damaged version may be of any time.
+    async fn read_written(&self, shard: &Rc<Shard>) -> Result<TimestampMs, String> {
+        // Wrong credentials fail here. Below they would look like a missing catalog.
+        let metadata = Metadata { shard: shard.clone(), logs: self.logs.clone() };
+        if let Standing::ReadOnly(why @ NotOwner::OtherStore(_)) = metadata.standing(CATALOG_RETRY_PAUSE).await? {
+            return Err(why.to_string());
+        }
+        let mut latest = self.last_written;
+        for subject in &self.subjects {
+            latest = match Series::new(subject.clone()).last_written_at(&self.logs.storage, self.generation).await {
+                Ok(written) => written.map_or(latest, |written| latest.max(TimestampMs(written))),
+                Err(error) if error.kind == ErrorKind::Corrupt => {
+                    tracing::warn!("{error}");
+                    TimestampMs(latest.0.saturating_add(1))
+                }
+                Err(error) => return Err(error.to_string()),
+            };
+        }
+        Ok(latest)
     }
 }
 
@@ -105,7 +129,7 @@ pub(in crate::shard) fn end_snapshot_checks(shard: &Shard) {
 }
 
 /// Whether the log ends before the store's segments. As in Kafka, a store that is down keeps no partition from its leader, so the
-/// answer is `None` at `deadline`.
+/// answer is `None` at `deadline`. It is `None` too beside another history, which suspends the uploads.
 pub(in crate::shard) async fn is_snapshot(
     shard: &Rc<Shard>,
     request: ResumeRequest,

@@ -8,6 +8,7 @@ mod restore;
 use super::{config_of_existing, failed};
 use crate::arguments::NodeArguments;
 use crate::commands::{Streams, Style, Tool, ToolError};
+use crate::remote_ownership::is_copy;
 use clap::{Args, FromArgMatches};
 use corelog_base::Uuid;
 use corelog_log::removal::stray::StrayLog;
@@ -66,6 +67,9 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         if arguments.dry_run {
             remote::list(&config, Some(topic_id), streams)?;
             return Ok(writeln!(streams.document(), "Nothing was deleted.")?);
+        }
+        if is_copy(&config) {
+            return Err(failed("This node is a read-only copy, which deletes nothing from the object store."));
         }
         tiered::write_deletion_orders(dir, &[topic_id]).map_err(about(dir))?;
         return Ok(writeln!(
