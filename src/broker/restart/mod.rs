@@ -69,10 +69,15 @@ fn advice(node: &Handle) -> String {
     );
     let inactive_keys =
         Vec::from_iter(node.inactive_keys(ADVICE_TIMEOUT).iter().map(|it| [it.key.clone(), it.cause(), it.remedy()]));
+    let node_id = node.shared().identity.node_id.0;
+    let overridden_keys = node.overridden_keys(ADVICE_TIMEOUT);
+    let overridden_keys =
+        Vec::from_iter(overridden_keys.iter().map(|it| [it.key.clone(), it.cause(), it.remedy(node_id)]));
     serde_json::json!({
-        "disks": disks, "tolerates_short_timeouts": tolerates_short_timeouts, "recovery_hold": hold, "inactive_keys": inactive_keys
+        "disks": disks, "tolerates_short_timeouts": tolerates_short_timeouts, "recovery_hold": hold,
+        "inactive_keys": inactive_keys, "overridden_keys": overridden_keys
     })
-        .to_string()
+    .to_string()
 }
 
 fn status(node: &Handle, session: Option<Session>) -> String {

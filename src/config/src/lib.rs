@@ -27,6 +27,7 @@ mod marks;
 mod member;
 pub mod meta_properties;
 pub mod mqtt;
+pub mod overridden;
 pub mod properties;
 mod protection;
 mod providers;

@@ -2,7 +2,7 @@
 
 use super::cluster_doctor::{Brokers, examine_cluster, is_cordoned, registered_brokers};
 use crate::client::{ClientError, Connection, Endpoint, Options};
-use crate::doctor::Report;
+use crate::doctor::{Report, command};
 use corelog_base::{BrokerId, ErrorCode};
 use corelog_cluster::health::describe_controllers_request;
 use corelog_config::meta_properties::MetaProperties;
@@ -169,11 +169,11 @@ fn brokers(report: &mut Report, config: &Config, own: &ListenerConfig) -> Result
         let (what, now) = (format!("broker {} at {to}", broker.node_id), failure.as_deref().unwrap_or("answers"));
         report.compare(AREA, &what, now, "answers", failure.is_none(), "check its advertised.listeners");
     }
-    partitions(report, &metadata);
+    partitions(report, config, &metadata);
     Ok(Brokers { metadata, registered, usable })
 }
 
-fn partitions(report: &mut Report, metadata: &MetadataResponse) {
+fn partitions(report: &mut Report, config: &Config, metadata: &MetadataResponse) {
     let racks: BTreeMap<i32, &str> =
         metadata.brokers.iter().filter_map(|it| Some((it.node_id, it.rack.as_deref()?))).collect();
     let rack_count = racks.values().collect::<BTreeSet<_>>().len();
@@ -196,7 +196,9 @@ fn partitions(report: &mut Report, metadata: &MetadataResponse) {
             let topic = topic.name.as_deref().unwrap_or_default();
             format!("{}, such as {topic}-{}", affected.count() + 1, partition.partition_index)
         });
-        report.compare(AREA, what, found.as_deref().unwrap_or("0"), "0", found.is_none(), &format!("corelog {mend}"));
+        let (tool, flags) = mend.split_once(' ').unwrap_or_default();
+        let mend = format!("{} {flags}", command(config, tool));
+        report.compare(AREA, what, found.as_deref().unwrap_or("0"), "0", found.is_none(), &mend);
     };
     count("partitions without a leader", "topics --describe --unavailable-partitions", &|it| it.leader_id < 0);
     count("partitions with a replica out of sync", "topics --describe", &|it| {

@@ -5,6 +5,7 @@ use crate::client::offsets::MAX_TIMESTAMP;
 use crate::client::{ClientError, Connection};
 use crate::doctor::Report;
 use corelog_base::TimestampMs;
+use corelog_config::meta_properties::MetaProperties;
 use corelog_config::{Config, ListenerConfig};
 use corelog_protocol::Str;
 use corelog_protocol::messages::MetadataRequest;
@@ -53,6 +54,12 @@ fn local(bound: &ListenerConfig) -> ListenerConfig {
     ListenerConfig { host: if is_wildcard { "localhost".into() } else { bound.host.clone() }, ..bound.clone() }
 }
 
+/// From the disk: a login at `localhost` would fail the check of the host name, and be reported as a failed one.
+fn own_cluster_id(config: &Config) -> Option<String> {
+    let stored = fs::read(&config.metadata_log_dir.join("meta.properties")).ok()?;
+    Some(MetaProperties::parse(&stored).ok()?.cluster_id)
+}
+
 fn advertised_address(
     report: &mut Report,
     config: &Config,
@@ -76,8 +83,8 @@ fn advertised_address(
         if is_listening {
             accepts(advertised)
                 .map_err(|error| format!("{bound} accepts connections, but this address does not: {error}"))?;
-            let ids = can_ask.then(|| cluster_id(advertised).zip(cluster_id(&local(bound)))).flatten();
-            if let Some((other, _)) = ids.filter(|(other, own)| other != own) {
+            let ids = can_ask.then(|| cluster_id(advertised).zip(own_cluster_id(config))).flatten();
+            if let Some((other, _)) = ids.filter(|(other, own)| **other != **own) {
                 return Err(format!("it leads to a broker of another cluster, {other:?}"));
             }
         }
@@ -103,10 +110,16 @@ fn advertised_address(
 /// The partitions that this broker leads in which a record from the future blocks time-based retention, or will.
 fn future_records(config: &Config) -> Result<Vec<String>, ClientError> {
     let listeners = &config.listeners;
-    // The advertised address second: a certificate may be valid for that name only.
-    let addresses = listeners.broker.iter().map(local).chain(listeners.advertised.iter().cloned());
+    let mut addresses = Vec::from_iter(listeners.broker.iter().map(local).chain(listeners.advertised.iter().cloned()));
+    // A certificate and a Kerberos principal are for the advertised name, and failed logins raise alarms.
+    if addresses
+        .iter()
+        .any(|it| it.name == listeners.inter_broker && (it.protocol.uses_tls() || it.protocol.uses_sasl()))
+    {
+        addresses.reverse();
+    }
     let mut connection = Err(ClientError::Config("the node has no inter-broker listener".into()));
-    let own = addresses.filter(|address| address.name == listeners.inter_broker);
+    let own = addresses.into_iter().filter(|address| address.name == listeners.inter_broker);
     for address in own {
         connection = connection.or_else(|_| connect(config, &address, MECHANISM));
     }

@@ -1,7 +1,8 @@
 //! What only the running node knows: what fills its disks and how fast, what a recovery holds, the keys that wait for a
-//! feature, and the releases of the other nodes.
+//! feature or are overridden, and the releases of the other nodes.
 
 use super::Report;
+use corelog_cluster::health;
 use corelog_config::Config;
 use corelog_config::failover::SHORT_TIMEOUTS;
 use corelog_ring::process::control;
@@ -13,6 +14,12 @@ pub const ADVICE: &str = "advice";
 /// How long the node works on the answer.
 pub const ADVICE_TIMEOUT: Duration = Duration::from_secs(5);
 const SESSION: &str = "broker.session.timeout.ms";
+
+/// A tool with the flags that reach this node's cluster.
+pub fn command(config: &Config, tool: &str) -> String {
+    let advertised = config.listeners.advertised.first().map(|it| (it.host.as_str(), it.port));
+    format!("corelog {tool} --bootstrap-server {}", health::bootstrap_server(advertised))
+}
 
 /// Adds nothing if the node cannot be reached, which the check of its stalls explains.
 pub fn add_advice(report: &mut Report, config: &Config) {
@@ -31,11 +38,15 @@ pub fn add_advice(report: &mut Report, config: &Config) {
             ""
         };
         let now = format!("retention spares {} bytes in {} log(s) of this node{loss}", hold["bytes"], hold["logs"]);
-        report.note("recovery", "hold", &now, "run corelog accept-recovery");
+        report.note("recovery", "hold", &now, &format!("run {}", command(config, "accept-recovery")));
     }
     for inactive in advice["inactive_keys"].as_array().into_iter().flatten() {
         let [key, cause, remedy] = [0, 1, 2].map(|index| inactive[index].as_str().unwrap_or_default());
         report.note("features", key, cause, remedy);
+    }
+    for overridden in advice["overridden_keys"].as_array().into_iter().flatten() {
+        let [key, cause, flags] = [0, 1, 2].map(|index| overridden[index].as_str().unwrap_or_default());
+        report.note("configuration", key, cause, &format!("{} {flags}", command(config, "configs")));
     }
     // A note, so that an upgrade changes no exit code. A session that the operator has chosen gets none.
     let is_in_cluster = config.role.is_member() || config.role.has_controller();

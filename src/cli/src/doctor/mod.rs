@@ -12,7 +12,7 @@ mod report;
 mod settings;
 mod stalls;
 
-pub use advice::{ADVICE, ADVICE_TIMEOUT, add_advice};
+pub use advice::{ADVICE, ADVICE_TIMEOUT, add_advice, command};
 pub use hung_dirs::report_hung_dirs;
 pub use metadata_disk::examine_metadata_disk;
 pub use remote_storage::{REMOTE_STORAGE, examine_remote_storage};

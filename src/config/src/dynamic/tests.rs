@@ -268,3 +268,34 @@ fn the_list_of_dynamic_keys_is_sorted_and_known() {
         assert!(is_dynamic(rate) && kind_of(rate).is_some(), "{rate}");
     }
 }
+
+#[test]
+fn the_keys_of_the_file_that_have_no_effect_are_named_without_secrets() {
+    let file = [
+        ("log.retention.hours", "1"),
+        ("log.roll.hours", "1"),
+        ("message.max.bytes", "1000"),
+        ("min.insync.replicas", "2"),
+        ("listener.name.a.ssl.key.password", "secret"),
+    ];
+    let own =
+        [("log.retention.ms", "5"), ("message.max.bytes", " 1000"), ("listener.name.a.ssl.key.password", "other")];
+    let all = [
+        ("log.roll.ms", "3600000"),
+        ("message.max.bytes", "7"),
+        ("min.insync.replicas", "1"),
+        ("log.segment.bytes", "2097152"),
+    ];
+    let (config, live) = live(&file, &own, &all);
+    let found = crate::overridden::overridden_keys(&config.settings, &live);
+    let mut remedies =
+        Vec::from_iter(found.iter().map(|it| it.remedy(3).replace("--alter --entity-type brokers ", "")));
+    remedies.sort();
+    let expected = [
+        "--entity-default --add-config min.insync.replicas=2",
+        "--entity-name 3 --delete-config listener.name.a.ssl.key.password",
+        "--entity-name 3 --delete-config log.retention.ms",
+    ];
+    assert_eq!(remedies, expected);
+    assert!(found.iter().all(|it| !it.cause().contains("secret") && !it.cause().contains("\"other")));
+}

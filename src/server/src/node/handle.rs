@@ -8,6 +8,7 @@ use crate::shard::repair::{OrderError, ReplicaOrder, perform_order};
 use crate::shard::{Ending, Job, Shard, SharedServices};
 use corelog_base::{TimestampMs, TopicPartition, Uuid};
 use corelog_cluster::health::tolerates_short_timeouts;
+use corelog_config::overridden::{OverriddenKey, overridden_keys};
 use corelog_metadata::inactive_keys::InactiveKey;
 use corelog_protocol::messages::create_topics_request::CreatableTopic;
 use corelog_ring::mailbox::Sender;
@@ -67,6 +68,12 @@ impl Handle {
     /// The keys that wait for a feature level. Blocks for at most `timeout`.
     pub fn inactive_keys(&self, timeout: Duration) -> BTreeSet<InactiveKey> {
         self.spawn(async |shard| inactive_keys::all(&shard, &shard.image())).recv_timeout(timeout).unwrap_or_default()
+    }
+
+    /// The keys of the properties file that a stored value overrides. Blocks for at most `timeout`.
+    pub fn overridden_keys(&self, timeout: Duration) -> Vec<OverriddenKey> {
+        let live = self.spawn(async |shard| shard.live()).recv_timeout(timeout);
+        live.map(|live| overridden_keys(&self.shared.config.settings, &live)).unwrap_or_default()
     }
 
     /// `None` if no recovery waits to be accepted. Blocks for at most `timeout`.

@@ -8,6 +8,7 @@ use crate::shard::maintenance::stray_logs;
 use crate::shard::maintenance::{hold_reserves, release_reserves};
 use crate::shard::security::load_certificates;
 use crate::shard::{Shard, ShardIndex, post_all, remote, repair, wanted_logs};
+use corelog_config::overridden::overridden_keys;
 use corelog_log::directories::dir::LogDir;
 use corelog_log_dirs::KnownDirs;
 use corelog_log_dirs::restored_backup::{self, RestoredBackup};
@@ -165,8 +166,16 @@ impl Startup {
     }
 
     pub fn announce_ready(&self, shard: &Shard) {
+        let config = &shard.shared.config;
+        for it in overridden_keys(&config.settings, &shard.live()) {
+            tracing::warn!(
+                "{}: {}. `corelog doctor` prints the command that applies the file's value",
+                it.key,
+                it.cause()
+            );
+        }
         self.ready.store(true, Ordering::Release);
         tracing::info!("ready");
-        (self.hooks.on_ready)(&shard.shared.config);
+        (self.hooks.on_ready)(config);
     }
 }
