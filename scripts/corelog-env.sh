@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # Sourced by the other scripts: corelog_bin prints the path of the binary, or says why there is none.
 
+# Kafka's scripts take no saved connection unless it is named.
+export CORELOG_PROFILE=${CORELOG_PROFILE:-}
+
 # CORELOG_BIN, else next to the script, else the checkout's release build, else it is built.
 corelog_bin() {
   local here root target

@@ -58,6 +58,9 @@ def pytest_collection_modifyitems(config, items):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
+    # The commands must neither use nor change the saved connections of whoever runs the tests.
+    os.environ["XDG_CONFIG_HOME"] = str(SCRATCH / "config" / uuid.uuid4().hex)
+    os.environ.pop("CORELOG_PROFILE", None)
     basic.is_running = IS_CORELOG and basic.covers(item)
 
 

@@ -157,7 +157,7 @@ def apis_page(node, controller):
 
 def commands_page():
     scripts = [line.split("\t") for line in corelog("scripts").splitlines()]
-    listed = corelog("--help").split("\nCommands:\n")[1].split("\n\n")[0]
+    listed = corelog("help").split("\nCommands:\n")[1].split("\n\n")[0]
     commands = dict(re.findall(r"^  (\S+)\s+(.*)", listed, re.M))
     script_of = {command: script for script, _, command, _ in scripts}
     rows = [[code(name), code(script_of.get(name)), prose(text)] for name, text in sorted(commands.items()) if name != "help"]

@@ -73,6 +73,7 @@ pub const MODULES: &[(&str, &[&str])] = &[
             "registry_client",
             "storage",
             "cluster_setup",
+            "profile",
             "takeover",
             "tools",
             "backup",

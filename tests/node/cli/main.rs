@@ -3,6 +3,7 @@
 mod broker;
 mod console;
 mod process;
+mod profile;
 mod scripts;
 mod settings;
 mod start;

@@ -31,6 +31,9 @@ fn help_and_version_end_with_0_and_wrong_usage_with_1() {
     let dir = scratch();
     let help = corelog(&["--help"], dir.path());
     assert!(help.code == Some(0) && help.out.contains("--override"), "{help:?}");
+    assert!(help.out.lines().count() <= 40 && help.out.contains("accept-recovery"), "{help:?}");
+    assert!(corelog(&["help"], dir.path()).out.contains("Lists groups of all types"));
+    assert_refused(&corelog(&["topic", "--list"], dir.path()), &["`corelog topics`"]);
     let version = corelog(&["--version"], dir.path());
     assert_eq!((version.code, version.out.trim()), (Some(0), concat!("corelog ", env!("CARGO_PKG_VERSION"))));
     for wrong in [&["--frob"][..], &["--override"], &["--override", "novalue"], &["a", "b"], &["storage", "frob"]] {

@@ -118,7 +118,12 @@ def test_a_production_cluster_and_its_upgrade(network):
         eventually(lambda: workstation.succeeds(f"cd cluster; {curl} {job['scheme']}://{target}/metrics | grep -x 'corelog_serving 1'"), target, 60)
 
     load = manual.example(setup, "sh check") + manual.example(setup, "sh load", {"1000000": 2000})
-    manual.assert_shows(setup, "load", workstation.shell(load + "corelog topics $admin --create --topic orders --partitions 3").out)
+    manual.assert_shows(setup, "load", workstation.shell(load + "corelog topics --create --topic orders --partitions 3").out)
+    assert "orders" in workstation.shell("cd /; corelog top -d 0.1; corelog balancer status; corelog topics --list").out
+
+    server = network.machines[HOSTS[0]]
+    assert "reachable from this machine" in server.shell("corelog doctor --config /etc/corelog/server.properties", check=False).out
+    assert "login_failed" not in server.shell("cat /var/lib/corelog/corelog-audit.jsonl").out
 
     def has_caught_up():
         shown = workstation.shell(manual.example(upgrade, "sh check"), check=False).out

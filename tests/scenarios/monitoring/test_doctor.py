@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from harness.cluster import wait_for
 from harness.console import ask, create_topics, produce
 from harness.paths import CORELOG
 from harness.process import free_port, run
@@ -12,11 +13,15 @@ from harness.process import free_port, run
 pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 
 
-def finding(broker, area, *lines):
+def findings(broker, area, *lines):
     file = broker.directory / "doctor.properties"
     file.write_text("\n".join([*broker.command()[2::2], *lines]))
     report = json.loads(run([CORELOG, "doctor", "--output", "json", "-c", file], check=False).out)
-    (found,) = [it for it in report["findings"] if it["area"].startswith(area)]
+    return [it for it in report["findings"] if it["area"].startswith(area)]
+
+
+def finding(broker, area, *lines):
+    (found,) = findings(broker, area, *lines)
     return f"{found['verdict']}: {found['now']}"
 
 
@@ -42,3 +47,20 @@ def test_records_from_the_future_count_where_retention_is_by_time(broker):
 def test_the_syncs_of_the_metadata_disk_are_timed_and_leave_nothing(broker):
     assert "median" in finding(broker, "metadata log")
     assert not list(broker.data.glob(".corelog-sync*"))
+
+
+def test_a_key_that_a_stored_value_overrides_is_named_with_a_command_that_runs_as_printed(make_broker):
+    broker = make_broker(log_retention_hours=1).start()
+    run([CORELOG, "configs", "--bootstrap-server", broker.address, "--alter", "--broker-defaults", "--add-config", "log.retention.ms=5"])
+    broker.restart()
+    assert "log.retention.hours: the file's value" in broker.tail()
+    overridden = lambda: [it for it in findings(broker, "configuration") if it["what"] == "log.retention.hours"]
+    run([CORELOG, *overridden()[0]["wanted"].split()[1:]])
+    wait_for(lambda: not overridden(), "the file's value is in force")
+
+
+def test_a_failure_reaches_standard_error_when_the_output_is_redirected(broker):
+    command = [CORELOG, "topics", "--bootstrap-server", broker.address, "--describe", "--topic", "missing"]
+    separate = run(command, check=False)
+    assert separate.code == 1 and "does not exist" in separate.out and "does not exist" in separate.err
+    assert run(["sh", "-c", '"$@" 2>&1', "-", *command], check=False).out == separate.out

@@ -3,7 +3,7 @@
 use super::node::{Host, Roles};
 use crate::arguments::key_value;
 use clap::{Args, Subcommand, value_parser};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const NODE_HELP: &str = "A node is HOST[:PORT][,rack=RACK][,advertise=HOST][,admin-port=PORT].
   HOST        the name or IP address by which the other nodes reach it; [IPv6]:PORT takes brackets
@@ -28,6 +28,13 @@ pub struct SetupArguments {
     pub(super) dir: PathBuf,
     #[command(subcommand)]
     pub(super) command: SetupCommand,
+}
+
+impl SetupArguments {
+    /// The directory, if the command creates it.
+    pub(crate) fn new_dir(&self) -> Option<&Path> {
+        matches!(self.command, SetupCommand::Create(_)).then_some(&self.dir)
+    }
 }
 
 #[derive(Debug, Subcommand)]

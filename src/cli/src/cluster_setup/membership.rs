@@ -1,18 +1,39 @@
-//! What `corelog node` reads and changes in the setup directory. Blocking.
+//! What `corelog node` and profiles read and change in the setup directory. Blocking.
 
 use super::client_properties::ADMIN;
 use super::directory::{Directory, File, SERVER_PROPERTIES, SETUP, USERS, read_text};
 use corelog_ring::fs;
 use std::path::{Path, PathBuf};
 
+/// A client property: the admin listeners that `corelog top` reads.
+pub(crate) const ADMIN_SERVERS: &str = "corelog.admin.servers";
 const CONTROLLERS_KEY: &str = "controller.quorum.bootstrap.servers";
 
 pub(crate) fn admin_properties(dir: &Path) -> PathBuf {
     dir.join(format!("{ADMIN}.properties"))
 }
 
+/// The properties with which `corelog top` reads all nodes. Without `--remote-metrics` it can read only those of this machine.
+pub(crate) fn admin_listeners(dir: &Path) -> Result<Vec<(String, String)>, String> {
+    let cluster = Directory::read(dir)?;
+    let token = cluster.metrics_token.clone().filter(|_| cluster.is_secured());
+    let scheme = if token.is_some() { "https" } else { "http" };
+    let reachable = cluster.nodes.iter().filter_map(|node| {
+        let local = || node.host.is_loopback().then(|| "127.0.0.1".to_owned());
+        let host = cluster.metrics_token.as_ref().map(|_| node.host.bracketed()).or_else(local)?;
+        Some(format!("{scheme}://{host}:{}", node.admin_port))
+    });
+    let servers = Some(Vec::from_iter(reachable).join(",")).filter(|list| !list.is_empty());
+    let properties = [(ADMIN_SERVERS, servers), ("corelog.admin.token", token)];
+    Ok(properties.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect())
+}
+
+pub(crate) fn cluster_id(dir: &Path) -> Result<String, String> {
+    Ok(Directory::read(dir)?.id.to_string())
+}
+
 pub(crate) fn check_cluster_id(dir: &Path, connected: &str) -> Result<(), String> {
-    match Directory::read(dir)?.id.to_string() {
+    match cluster_id(dir)? {
         own if own == connected => Ok(()),
         own => Err(format!("{} belongs to cluster {own}, and the brokers to {connected:?}", dir.display())),
     }

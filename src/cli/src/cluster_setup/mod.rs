@@ -17,7 +17,10 @@ mod steps;
 mod tests;
 
 pub use arguments::SetupArguments;
-pub(crate) use membership::{admin_properties, check_cluster_id, remove_node, roles};
+pub(crate) use membership::{
+    ADMIN_SERVERS, admin_listeners, admin_properties, check_cluster_id, cluster_id, remove_node, roles,
+};
+pub(crate) use properties_text::PropertiesText;
 
 use arguments::{AddNodeArguments, CertificateArguments, CreateArguments, SetupCommand};
 use authority::Authority;

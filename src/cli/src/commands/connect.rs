@@ -1,7 +1,9 @@
 //! What all tools are told: which brokers, which properties, which form of output.
 
-use super::{Output, Streams, ToolError};
+use super::{Output, Streams, ToolError, profile};
 use crate::client::{Cluster, Options};
+use crate::profile::BOOTSTRAP_SERVERS;
+use crate::registry_client::URL_KEY;
 use clap::{ArgAction, Args, Command};
 use corelog_config::properties;
 use corelog_ring::fs;
@@ -21,6 +23,9 @@ pub struct Connect {
     /// A file with client properties, such as security.protocol
     #[arg(long, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
+    /// A saved connection, instead of the selected one; see corelog profile
+    #[arg(long, value_name = "NAME", conflicts_with = "bootstrap_server")]
+    pub profile: Option<String>,
     /// Removed in Kafka 3.0: use --bootstrap-server
     #[arg(long, hide = true)]
     pub zookeeper: Option<String>,
@@ -39,7 +44,7 @@ pub struct ConnectAnyNode {
     #[command(flatten)]
     pub common: Connect,
     /// The controllers to connect to, instead of brokers
-    #[arg(long, value_name = "host:port,...", conflicts_with = "bootstrap_server")]
+    #[arg(long, value_name = "host:port,...", conflicts_with_all = ["bootstrap_server", "profile"])]
     pub bootstrap_controller: Option<String>,
 }
 
@@ -93,7 +98,36 @@ impl Connect {
     /// # Errors
     /// As of [`Self::cluster`].
     pub fn cluster_with(&self, client_id: &str, properties: &Properties) -> Result<Cluster, ToolError> {
-        Ok(Cluster::new(Options::of(self.servers()?, client_id, properties)?))
+        let options = match self.with_profile(properties)? {
+            Some(merged) => Options::of(&merged[BOOTSTRAP_SERVERS], client_id, &merged)?,
+            None => Options::of(self.servers()?, client_id, properties)?,
+        };
+        Ok(Cluster::new(options))
+    }
+
+    /// `properties` over those of the profile, if the cluster is taken from one.
+    ///
+    /// # Errors
+    /// The profile cannot be read.
+    pub fn with_profile(&self, properties: &Properties) -> Result<Option<Properties>, ToolError> {
+        if self.bootstrap_server.is_some() || self.zookeeper.is_some() {
+            return Ok(None);
+        }
+        profile::merge(self.profile.as_deref(), BOOTSTRAP_SERVERS, properties)
+    }
+
+    /// The properties of a tool's schema registry. It is the profile's only if the brokers are too.
+    ///
+    /// # Errors
+    /// The profile cannot be read.
+    pub fn registry_properties(&self, given: &Properties) -> Result<Properties, ToolError> {
+        let is_taken = self.bootstrap_server.is_none() && !given.contains_key(URL_KEY);
+        let found = if is_taken { profile::find(self.profile.as_deref())? } else { None };
+        let mut properties = found.map(|it| it.properties).unwrap_or_default();
+        properties
+            .retain(|key, _| ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|it| key.starts_with(it)));
+        properties.extend(given.clone());
+        Ok(properties)
     }
 
     /// These arguments, with `servers` where `--bootstrap-server` is not given.

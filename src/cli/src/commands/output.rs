@@ -1,6 +1,8 @@
 //! `--output json`: the flag, and the routing that keeps everything but JSON off standard output.
 
 use clap::{ArgMatches, Args, Command, ValueEnum};
+use corelog_ring::terminal;
+use std::fmt::Display;
 use std::io::{self, Write};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -57,6 +59,14 @@ impl<'a> Streams<'a> {
             Some(out) => &mut **out,
             None => &mut *self.out,
         }
+    }
+
+    /// Prints a failure where Kafka's tool does. If that output is redirected, standard error gets it too.
+    pub fn print_failure(&mut self, text: impl Display) -> io::Result<()> {
+        if !self.is_json_only() && terminal::are_outputs_separate() {
+            let _ = writeln!(self.err, "{}", text.to_string().trim_start());
+        }
+        writeln!(self.out, "{text}")
     }
 
     /// True with `--output json`.

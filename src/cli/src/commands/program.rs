@@ -2,7 +2,7 @@
 
 use super::local::restart::{RESTART, RestartArguments};
 use super::scripts::command_line;
-use super::{Streams, Style, TOOLS, Tool, find};
+use super::{Streams, Style, TOOLS, Tool, find, help};
 use crate::arguments::key_value;
 use crate::config_file;
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches, Parser};
@@ -50,6 +50,9 @@ pub fn run(node: &Node) -> ExitCode {
         Ok(words) => words,
         Err(successor) => return fail(&successor),
     };
+    if let Some(message) = words.get(1).and_then(|word| help::mistyped_command(word.to_str()?)) {
+        return fail(&message);
+    }
     parse(&words).and_then(|matches| dispatch(&matches, node)).unwrap_or_else(|message| {
         // --help and --version are errors to clap too, and go to standard output.
         let printed = message.print();
@@ -69,7 +72,11 @@ pub(super) fn command() -> Command {
 fn parse(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
     // Describing the options of all tools takes a millisecond, which a plain start of a node saves.
     let plain_start = is_plain_start(words).then(|| Arguments::command().try_get_matches_from(words).ok());
-    plain_start.flatten().map_or_else(|| command().try_get_matches_from(words), Ok).or_else(|error| {
+    let with_help = || match words.get(1).is_some_and(|word| word == "help") {
+        true => command(),
+        false => command().help_template(help::template()).long_about(None),
+    };
+    plain_start.flatten().map_or_else(|| with_help().try_get_matches_from(words), Ok).or_else(|error| {
         with_two_hyphens(words).map_or(Err(error), |corrected| command().try_get_matches_from(corrected))
     })
 }

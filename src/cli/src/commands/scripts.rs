@@ -137,9 +137,7 @@ impl Script {
 /// What to use instead, if the program was started under the name of a script that has no subcommand.
 pub fn command_line() -> Result<Vec<OsString>, String> {
     let words: Vec<OsString> = std::env::args_os().collect();
-    let program = words.first().and_then(|path| Path::new(path).file_name()?.to_str()).unwrap_or_default();
-    let is_program = |script: &Script| script.name == program || script.name.strip_suffix(".sh") == Some(program);
-    let Some(script) = scripts().into_iter().find(is_program) else { return Ok(words) };
+    let Some(script) = called_script() else { return Ok(words) };
     let class = words.get(1).and_then(|class| class.to_str()?.rsplit_once("kafka.tools."));
     let class = class.and_then(|(_, class)| CLASSES.iter().find(|(known, _)| *known == class));
     let (subcommand, replaced) = match (script.kind, class) {
@@ -149,6 +147,17 @@ pub fn command_line() -> Result<Vec<OsString>, String> {
         _ => return Err(format!("{}: {}", script.name, script.description)),
     };
     Ok(["corelog".into(), subcommand.into()].into_iter().chain(words.into_iter().skip(replaced)).collect())
+}
+
+/// Whether the program was started under the name of one of Kafka's scripts.
+pub fn is_called_as_script() -> bool {
+    called_script().is_some()
+}
+
+fn called_script() -> Option<Script> {
+    let path = std::env::args_os().next()?;
+    let program = Path::new(&path).file_name()?.to_str()?;
+    scripts().into_iter().find(|script| script.name == program || script.name.strip_suffix(".sh") == Some(program))
 }
 
 fn list(output: &Output, streams: &mut Streams<'_>) -> Result<(), ToolError> {

@@ -2,7 +2,7 @@
 
 use super::{Tool, balancing, groups, local, nodes, partitions, records, schemas, scripts, settings, testing};
 
-/// All commands, in the order of `corelog --help`.
+/// All commands, in the order of `corelog help`. [`super::help`] has their groups.
 pub const TOOLS: &[Tool] = &[
     local::storage::TOOL,
     local::cluster_setup::TOOL,
@@ -62,6 +62,7 @@ pub const TOOLS: &[Tool] = &[
     testing::verifiable_consumer::TOOL,
     testing::verifiable_share_consumer::TOOL,
     testing::replica_verification::TOOL,
+    super::profile::TOOL,
     super::top::TOOL,
     scripts::TOOL,
 ];

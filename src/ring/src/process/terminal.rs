@@ -1,5 +1,6 @@
-//! The terminal of a full-screen tool.
+//! Where a tool's output goes, and the terminal of a full-screen tool.
 
+use nix::sys::stat::{FileStat, fstat};
 use nix::sys::termios::{self, LocalFlags, SetArg, SpecialCharacterIndices, Termios};
 use std::io::{self, IsTerminal, Write};
 
@@ -38,6 +39,12 @@ impl Drop for Terminal {
         control("\x1b[?7h\x1b[?25h\x1b[?1049l");
         let _ = termios::tcsetattr(io::stdin(), SetArg::TCSANOW, &self.saved);
     }
+}
+
+/// Whether standard output and standard error are different files or pipes.
+pub fn are_outputs_separate() -> bool {
+    let identity = |status: nix::Result<FileStat>| status.ok().map(|it| (it.st_dev, it.st_ino));
+    identity(fstat(io::stdout())) != identity(fstat(io::stderr()))
 }
 
 /// A terminal that has gone away needs no restoring.

@@ -4,6 +4,7 @@ use crate::client::Cluster;
 use crate::cluster_setup;
 use crate::commands::partitions::reassign_partitions::brokers::hidden_partitions;
 use crate::commands::{Connect, Streams, ToolError};
+use crate::profile::SETUP_DIR;
 use clap::Args;
 use corelog_base::Instant;
 use corelog_ring::clock;
@@ -14,7 +15,7 @@ use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Target {
     #[command(flatten)]
     pub connect: Connect,
@@ -35,7 +36,8 @@ pub struct Session<'a, 'b> {
 
 /// Lets the connection's flags stand before or after the subcommand.
 pub fn with_global_flags(command: clap::Command) -> clap::Command {
-    command.mut_arg("bootstrap_server", |flag| flag.global(true)).mut_arg("command_config", |flag| flag.global(true))
+    let flags = ["bootstrap_server", "command_config", "profile"];
+    flags.into_iter().fold(command, |command, name| command.mut_arg(name, |flag| flag.global(true)))
 }
 
 impl Target {
@@ -47,13 +49,15 @@ impl Target {
         let mut connect = self.connect.clone();
         connect.command_config = connect.command_config.or(self.dir.as_deref().map(cluster_setup::admin_properties));
         let properties = connect.properties()?;
+        let dir_of_profile = connect.with_profile(&properties)?.and_then(|mut merged| merged.remove(SETUP_DIR));
+        let target = &Self { dir: self.dir.clone().or(dir_of_profile.map(PathBuf::from)), ..self.clone() };
         let connect = connect.or_servers(properties.get("bootstrap.servers").map(String::as_str));
         let mut cluster = connect.cluster_with("corelog-balancer", &properties)?;
         let id = cluster.call(|cluster| cluster.metadata(Some(&[])))?.cluster_id;
-        if let Some(dir) = &self.dir {
+        if let Some(dir) = &target.dir {
             cluster_setup::check_cluster_id(dir, id.as_deref().unwrap_or_default()).map_err(ToolError::Failed)?;
         }
-        work(&mut Session { cluster, streams, target: self, began: clock::mono() }).map_err(|error| match error {
+        work(&mut Session { cluster, streams, target, began: clock::mono() }).map_err(|error| match error {
             // Other tools exit with 0 when their reader has gone. Here that would mean that the work is done.
             ToolError::Output(error) => ToolError::Failed(format!("Cannot write the output: {error}")),
             other => other,

@@ -32,7 +32,7 @@ pub fn groups(
         writeln!(streams.out, "Deletion of requested {name} groups ({quoted}) was successful.")?;
         return Ok(deleted);
     }
-    writeln!(streams.out, "\nError: Deletion of some {name} groups failed:")?;
+    streams.print_failure(format_args!("\nError: Deletion of some {name} groups failed:"))?;
     for (id, why) in failed {
         writeln!(streams.out, "* Group '{id}' could not be deleted due to: {why}")?;
     }
@@ -92,16 +92,16 @@ pub fn offsets(arguments: &GroupArguments, cluster: &mut Cluster, streams: &mut 
             error,
             Some(E::InvalidGroupId | E::GroupIdNotFound | E::GroupAuthorizationFailed | E::NonEmptyGroup),
         )) => {
-            writeln!(streams.out, "\nError: {error}")?;
+            streams.print_failure(format_args!("\nError: {error}"))?;
         }
         Some((_, Some(E::GroupSubscribedToTopic | E::TopicAuthorizationFailed | E::UnknownTopicOrPartition))) => {
-            writeln!(streams.out, "\nError: Encountered some partition-level error, see the follow-up details.")?;
+            streams.print_failure("\nError: Encountered some partition-level error, see the follow-up details.")?;
         }
         Some((_, code)) => {
             let unsupported = matches!(whole, Some(ClientError::Unsupported(_)));
             let unknown = if unsupported { ErrorCode::UnsupportedVersion } else { ErrorCode::UnknownServerError };
             let code = code.unwrap_or(unknown);
-            writeln!(streams.out, "\nError: Encountered some unknown error: {code}")?;
+            streams.print_failure(format_args!("\nError: Encountered some unknown error: {code}"))?;
         }
     }
     let width = results.keys().map(|at| at.topic.len()).max().unwrap_or(0).max(15);

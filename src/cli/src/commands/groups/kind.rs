@@ -125,7 +125,7 @@ impl Kind {
             Err(Failure::Said(why)) => why,
             Err(Failure::Cluster(error)) => error.with_exception(),
         };
-        writeln!(streams.out, "\nError: Executing {} group command failed due to {why}", self.name())?;
+        streams.print_failure(format_args!("\nError: Executing {} group command failed due to {why}", self.name()))?;
         if self == Self::Streams || streams.is_json_only() { Err(ToolError::Told) } else { Ok(()) }
     }
 }

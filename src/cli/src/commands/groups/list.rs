@@ -72,7 +72,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     let groups = match arguments.connect.cluster("adminclient-1")?.list_groups() {
         Ok(groups) => groups.into_iter().filter(|group| arguments.takes(group)).collect::<Vec<_>>(),
         Err(error) => {
-            writeln!(streams.out, "Error while executing groups command : {error}")?;
+            streams.print_failure(format_args!("Error while executing groups command : {error}"))?;
             return Err(ToolError::Told);
         }
     };

@@ -110,7 +110,7 @@ impl Planner<'_, '_> {
         if target.from_file.is_some() {
             let mut plans = self.plans_of_file()?;
             let Some(plan) = plans.remove(id) else {
-                writeln!(self.streams.out, "\nError: No reset plan for group {id} found")?;
+                self.streams.print_failure(format_args!("\nError: No reset plan for group {id} found"))?;
                 return Ok(Plan::new());
             };
             return self.within_the_log(plan);

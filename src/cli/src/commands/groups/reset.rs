@@ -62,7 +62,7 @@ fn plan(
         (false, _) => named_partitions(arguments, cluster)?,
     };
     if kind == Kind::Streams && !partitions.iter().all(|at| current.contains_key(at)) {
-        writeln!(streams.out, "\nError: One or more topics are not part of the group '{id}'.")?;
+        streams.print_failure(format_args!("\nError: One or more topics are not part of the group '{id}'."))?;
         partitions.clear();
     }
     current.retain(|_, offset| *offset >= 0);

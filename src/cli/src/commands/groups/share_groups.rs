@@ -141,7 +141,7 @@ fn delete_offsets(arguments: &Arguments, cluster: &mut Cluster, streams: &mut St
     let topics: BTreeSet<&str> = arguments.topic.iter().map(String::as_str).collect();
     let errors = cluster.delete_share_offsets(id, &topics);
     if let Err(error) = &errors {
-        writeln!(streams.out, "\nError: {error}")?;
+        streams.print_failure(format_args!("\nError: {error}"))?;
     }
     let row = |topic: &str| {
         let error = errors.as_ref().map_or_else(Some, |errors| errors.get(topic));

@@ -113,7 +113,7 @@ fn describe(arguments: &GroupArguments, cluster: &mut Cluster, streams: &mut Str
             items.push(columns::nested(summary, members, offsets(cluster, &group)?));
         } else if arguments.state.is_some() {
             if members.is_empty() {
-                writeln!(streams.out, "\nError: Streams group '{id}' has no active members.")?;
+                streams.print_failure(format_args!("\nError: Streams group '{id}' has no active members."))?;
             }
             let row = vec![("coordinator", string(format!("{endpoint} ({node})"))), ("members", int(members.len()))];
             columns::print(STATE, &summary, &[Json::Object(row)], is_verbose, streams)?;
@@ -212,7 +212,9 @@ fn reset_offsets(all: &Arguments, cluster: &mut Cluster, streams: &mut Streams<'
             false => all.delete_internal_topic.clone(),
         };
         if let Err(error) = cluster.delete_topics(&topics) {
-            writeln!(streams.out, "\nError: Deleting internal topics for group '{id}' failed due to {error}")?;
+            streams.print_failure(format_args!(
+                "\nError: Deleting internal topics for group '{id}' failed due to {error}"
+            ))?;
         }
     }
     Ok(())

@@ -110,7 +110,10 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         }
         for (at, error) in &failed {
             let why = error.with_exception();
-            writeln!(streams.out, "Error completing leader election ({}) for partition: {at}: {why}", name(election))?;
+            streams.print_failure(format_args!(
+                "Error completing leader election ({}) for partition: {at}: {why}",
+                name(election)
+            ))?;
         }
     }
     match failed.is_empty() {

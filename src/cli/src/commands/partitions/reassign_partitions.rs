@@ -109,7 +109,7 @@ impl Arguments {
 
 /// Kafka's tool tells on standard output why it failed.
 fn told(streams: &mut Streams<'_>, why: &str) -> ToolError {
-    match writeln!(streams.out, "{why}") {
+    match streams.print_failure(why) {
         Ok(()) => ToolError::Told,
         Err(e) => ToolError::Output(e),
     }

@@ -188,7 +188,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         Ok(()) => Ok(()),
         Err(Failure::Tool(error)) => Err(error),
         Err(Failure::Said(why)) => {
-            writeln!(streams.out, "Error while executing topic command : {why}")?;
+            streams.print_failure(format_args!("Error while executing topic command : {why}"))?;
             Err(ToolError::Told)
         }
     }

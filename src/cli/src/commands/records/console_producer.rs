@@ -218,7 +218,8 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     if arguments.format().is_some() || arguments.schema_registry.is_some() {
         // The registry's URL and credentials may also be among the producer's properties.
         let of_registry = properties.into_iter().filter(|(key, _)| !key.ends_with(".serializer"));
-        encoder = Some(SchemaEncoder::new(topic, arguments.format(), &of_registry.chain(reading).collect())?);
+        let of_registry = arguments.connect.registry_properties(&of_registry.chain(reading).collect())?;
+        encoder = Some(SchemaEncoder::new(topic, arguments.format(), &of_registry)?);
     }
     produce(topic, arguments.sync, RecordReader { lines, encoder }, producer(cluster, config), streams)
 }

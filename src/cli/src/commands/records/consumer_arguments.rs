@@ -159,6 +159,6 @@ impl ConsumerArguments {
         properties.extend(key_values(&self.property));
         properties.extend(key_values(&self.formatter_property));
         properties.extend(self.schema_registry.clone().map(|url| (URL_KEY.to_owned(), url)));
-        Ok(properties)
+        self.connect.registry_properties(&properties)
     }
 }

@@ -33,6 +33,9 @@ struct Arguments {
     /// A properties file: schema.registry.url, basic.auth.user.info, bearer.auth.token, schema.registry.ssl.*
     #[arg(long, global = true, value_name = "FILE")]
     command_config: Option<PathBuf>,
+    /// A saved connection, instead of the selected one; see corelog profile
+    #[arg(long, global = true, value_name = "NAME")]
+    profile: Option<String>,
     #[command(flatten)]
     output: Output,
 }
@@ -73,6 +76,7 @@ impl Session<'_, '_> {
 fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
     let mut properties = arguments.command_config.as_deref().map_or(Ok(BTreeMap::new()), load)?;
     properties.extend(arguments.url.clone().map(|url| (URL_KEY.to_owned(), url)));
+    let properties = super::profile::merge(arguments.profile.as_deref(), URL_KEY, &properties)?.unwrap_or(properties);
     let session =
         &mut Session { registry: RegistryClient::new(&properties)?, is_json: arguments.output.is_json(), streams };
     match &arguments.action {

@@ -43,7 +43,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     match done {
         Ok(acls) if is_json => Ok(json(streams, &to_json(&acls))?),
         Err(ToolError::Failed(why)) if !is_json => {
-            writeln!(streams.out, "Error while executing ACL command: {why}")?;
+            streams.print_failure(format_args!("Error while executing ACL command: {why}"))?;
             Err(ToolError::Told)
         }
         done => done.map(drop),

@@ -94,7 +94,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     arguments.check()?;
     match act(arguments, &mut arguments.connect.cluster("adminclient-1")?, streams) {
         Err(ToolError::Failed(why)) => {
-            writeln!(streams.out, "Error while executing client metrics command : {why}")?;
+            streams.print_failure(format_args!("Error while executing client metrics command : {why}"))?;
             Err(ToolError::Told)
         }
         done => done,

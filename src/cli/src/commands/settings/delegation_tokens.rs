@@ -88,7 +88,9 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
             return Err(ToolError::Usage(why.into()));
         }
     };
-    required(arguments.connect.command_config.as_ref(), "command-config")?;
+    if arguments.connect.with_profile(&Default::default())?.is_none() {
+        required(arguments.connect.command_config.as_ref(), "command-config")?;
+    }
     let mut cluster = arguments.connect.cluster("adminclient-1")?;
     match arguments.connect.json() {
         true => Ok(json(streams, &action(&mut cluster, arguments, &mut io::sink())?)?),

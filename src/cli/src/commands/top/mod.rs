@@ -5,7 +5,8 @@ mod report;
 mod screen;
 mod source;
 
-use super::{Output, Streams, Style, Tool, ToolError, connect, print};
+use super::{Output, Streams, Style, Tool, ToolError, connect, print, profile};
+use crate::profile::{ADMIN_SERVERS, Properties};
 use crate::{config_file, service};
 use clap::{Args, FromArgMatches};
 use corelog_ring::process::Signals;
@@ -39,6 +40,9 @@ struct Arguments {
     /// A properties file with corelog.admin.token, or corelog.admin.user and corelog.admin.password, and ssl.* keys
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
+    /// A saved connection, instead of the selected one; see corelog profile
+    #[arg(long, value_name = "NAME", conflicts_with = "admin_server")]
+    profile: Option<String>,
     /// Time between two reports
     #[arg(long, short = 'd', value_name = "SECONDS", default_value = "2", value_parser = interval)]
     interval: Duration,
@@ -68,10 +72,15 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
             "top reads the admin listener, not a Kafka listener: use --admin-server host:9644".into(),
         ));
     }
-    let is_told = !arguments.admin_server.is_empty() || arguments.command_config.is_some();
+    let mut properties = arguments.command_config.as_deref().map(connect::load).transpose()?.unwrap_or_default();
+    if !arguments.admin_server.is_empty() {
+        connect::set(&mut properties, ADMIN_SERVERS, arguments.admin_server.join(","));
+    }
+    let properties = profile::merge(arguments.profile.as_deref(), ADMIN_SERVERS, &properties)?.unwrap_or(properties);
+    let is_told = properties.contains_key(ADMIN_SERVERS) || arguments.command_config.is_some();
     let (mut sources, service_error) = match if is_told { Ok(None) } else { service_source(streams) } {
         Ok(Some(source)) => (vec![source], None),
-        other => (given_sources(arguments)?, other.err()),
+        other => (given_sources(&properties)?, other.err()),
     };
     let source_count = sources.len();
     let mut measure = || Report::new(sources.iter_mut().map(Source::poll), arguments.slow_ms, clock::now().wall);
@@ -111,11 +120,9 @@ fn service_source(streams: &mut Streams<'_>) -> Result<Option<Source>, String> {
     Ok(Some(source))
 }
 
-fn given_sources(arguments: &Arguments) -> Result<Vec<Source>, ToolError> {
-    let properties = arguments.command_config.as_deref().map(connect::load).transpose()?.unwrap_or_default();
-    let default = arguments.admin_server.is_empty().then_some(DEFAULT_SERVER);
-    let addresses = arguments.admin_server.iter().map(String::as_str).chain(default);
-    addresses.map(|address| Source::new(address, &properties).map_err(ToolError::Usage)).collect()
+fn given_sources(properties: &Properties) -> Result<Vec<Source>, ToolError> {
+    let addresses = properties.get(ADMIN_SERVERS).map_or(DEFAULT_SERVER, String::as_str).split(',');
+    addresses.map(|address| Source::new(address.trim(), properties).map_err(ToolError::Usage)).collect()
 }
 
 fn live(

@@ -49,7 +49,7 @@ pub fn describe(arguments: &GroupArguments, cluster: &mut Cluster, streams: &mut
 fn tell_state(group: &Group, rows: usize, streams: &mut Streams<'_>) -> io::Result<bool> {
     let id = &group.id;
     match &*group.state {
-        "Dead" => writeln!(streams.out, "\nError: Consumer group '{id}' does not exist.")?,
+        "Dead" => streams.print_failure(format_args!("\nError: Consumer group '{id}' does not exist."))?,
         "Empty" => writeln!(streams.err, "\nConsumer group '{id}' has no active members.")?,
         "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
             writeln!(streams.err, "\nWarning: Consumer group '{id}' is rebalancing.")?;
