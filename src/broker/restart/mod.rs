@@ -75,7 +75,8 @@ fn advice(node: &Handle) -> String {
         Vec::from_iter(overridden_keys.iter().map(|it| [it.key.clone(), it.cause(), it.remedy(node_id)]));
     serde_json::json!({
         "disks": disks, "tolerates_short_timeouts": tolerates_short_timeouts, "recovery_hold": hold,
-        "inactive_keys": inactive_keys, "overridden_keys": overridden_keys
+        "inactive_keys": inactive_keys, "overridden_keys": overridden_keys,
+        "needed_stray_logs": node.shared().stray_logs.summary(0).with_missing_records
     })
     .to_string()
 }

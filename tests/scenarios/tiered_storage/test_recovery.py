@@ -258,6 +258,8 @@ def test_replacing_the_default_configuration_ends_no_hold(make_node, tmp_path):
     keys = lambda: {it["Name"] for it in node.ask(32, 4, Resources=[{**resource, "ConfigurationKeys": None}])["Results"][0]["Configs"]}
     assert response["ErrorCode"] == 0
     wait_for(lambda: "message.max.bytes" in keys(), "the change")
+    deletion = [{**resource, "Configs": [{"Name": "corelog.recovery.v1.read.only", "ConfigOperation": 1, "Value": None}]}]
+    assert "take-ownership" in node.ask(44, 1, Resources=deletion)["Responses"][0]["ErrorMessage"]
     assert {"corelog.recovery.v1.hold", "corelog.recovery.v1.read.only"} <= keys()
 
 
@@ -630,6 +632,43 @@ def test_every_recovery_of_a_quorum_from_one_copy_holds_the_records_and_takes_wr
     assert topic.configure(retention_ms=1) == 0
     let_retention_run(cluster, "new", **LOCAL)
     topic.check_records()
+
+
+def test_a_log_whose_move_a_recovered_quorum_has_forgotten_is_reported(make_cluster, tmp_path):
+    cluster = make_cluster(CORELOG_NODE, CORELOG_NODE, controllers=[CORELOG_NODE], **QUICK, **ADMIN).start()
+    [controller], topic = cluster.controllers, Topic(cluster, "t", [1], **LOCAL).write(10)
+    controller.stop()
+    shutil.copytree(controller.data / "__cluster_metadata-0", tmp_path / "older")
+    controller.start()
+    cluster.reassign("t", [2])
+    topic.write(10)
+    for node in reversed(cluster.nodes):
+        node.stop()
+        shutil.rmtree(node.data / "__cluster_metadata-0")
+    (tmp_path / "older").rename(controller.data / "__cluster_metadata-0")
+    run([CORELOG, "storage", "recover-quorum", "--config", controller.file, "--execute"])
+    cluster.properties |= {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": controller.controller_address}
+    cluster.start()
+    wait_for(lambda: '"has_missing_records": true' in json.dumps(health(cluster[2])), "the warning")
+    assert health(cluster[2])["status"] == "degraded"
+    assert "stray logs: 1 may have records" in run([CORELOG, "doctor", "-c", cluster[2].file], check=False).out
+
+
+def test_a_snapshot_from_before_the_store_was_taken_is_held(make_node, root, tmp_path):
+    node = started(make_node())
+    Topic(node, "t").write(10).wait_until_remote()
+    local = Topic(node, "local", **LOCAL).write(20)
+    wait_for_catalog(root, b'"local"')
+    node.broker.stop()
+    shutil.copytree(node.broker.data, tmp_path / "snapshot")
+    as_printed("take-ownership", node)
+    shutil.rmtree(node.broker.data)
+    (tmp_path / "snapshot").rename(node.broker.data)
+    started(node)
+    wait_for(lambda: "recovery_hold" in health(node.broker), "the hold")
+    assert same_topic(local, node).configure(retention_ms=1) == 0
+    let_retention_run(node, "new", **LOCAL)
+    local.check_records()
 
 
 def test_old_offsets_of_groups_expire_only_after_the_hold(make_node, tmp_path):

@@ -40,6 +40,10 @@ pub fn add_advice(report: &mut Report, config: &Config) {
         let now = format!("retention spares {} bytes in {} log(s) of this node{loss}", hold["bytes"], hold["logs"]);
         report.note("recovery", "hold", &now, &format!("run {}", command(config, "accept-recovery")));
     }
+    if let Some(count @ 1..) = advice["needed_stray_logs"].as_u64() {
+        let now = format!("{count} may have records that their partitions lack");
+        report.note("recovery", "stray logs", &now, "list them with corelog stray-logs, and restore or drop them");
+    }
     for inactive in advice["inactive_keys"].as_array().into_iter().flatten() {
         let [key, cause, remedy] = [0, 1, 2].map(|index| inactive[index].as_str().unwrap_or_default());
         report.note("features", key, cause, remedy);

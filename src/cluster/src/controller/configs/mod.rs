@@ -418,6 +418,11 @@ fn changed(
             }
         }
     }
+    if old.contains_key(READ_ONLY_KEY) && !new.contains_key(READ_ONLY_KEY) {
+        return Err(format!(
+            "{READ_ONLY_KEY} keeps this copy from changing the original's object store. Only corelog storage take-ownership removes it."
+        ));
+    }
     Ok(new)
 }
 

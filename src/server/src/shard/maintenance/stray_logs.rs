@@ -40,11 +40,13 @@ struct Entry {
     /// A comparison that found records missing, with the generation of the log.
     compared: Option<(Compared, u64)>,
     is_topic_deleted: bool,
+    /// Recovered metadata may have forgotten that the partition was moved here, so its replicas may lack these records.
+    is_of_recovered_partition: bool,
 }
 
 impl Entry {
     fn new(log: StrayLog) -> Self {
-        Self { log, compared: None, is_topic_deleted: false }
+        Self { log, compared: None, is_topic_deleted: false, is_of_recovered_partition: false }
     }
 }
 
@@ -105,6 +107,7 @@ impl StrayLogs {
         let state = self.state();
         let is_needed = |entry: &Entry| {
             entry.compared.is_some()
+                || entry.is_of_recovered_partition
                 || matches!(entry.log.cause, Cause::Journal | Cause::Reassignment | Cause::Truncation)
         };
         let (needed, others): (Vec<_>, Vec<_>) = state.entries.values().partition(|entry| is_needed(entry));
@@ -117,7 +120,7 @@ impl StrayLogs {
                 .iter()
                 .chain(&others)
                 .take(sample_max)
-                .map(|entry| (entry.log.clone(), entry.log.cause != Cause::Unknown))
+                .map(|entry| (entry.log.clone(), entry.log.cause != Cause::Unknown || entry.is_of_recovered_partition))
                 .collect(),
         }
     }
@@ -145,6 +148,13 @@ impl StrayLogs {
         let logs = state.entries.values().map(|it| &it.log);
         let logs = logs.filter(|log| matches!(log.cause, Cause::Truncation | Cause::Rebuild));
         self.room.set_listed(logs.filter_map(|log| Some((id_in(image, log)?, log.bytes))), warnings);
+    }
+
+    fn note_recovered_partitions(&self, image: &MetadataImage) {
+        for entry in self.state().entries.values_mut().filter(|it| it.log.cause == Cause::Unknown && it.log.bytes > 0) {
+            let partition = id_of(&entry.log).and_then(|id| image.partition(&id));
+            entry.is_of_recovered_partition = partition.is_some_and(|it| it.leader_epoch.0 >= recovery::EPOCH_STEP);
+        }
     }
 
     /// A standalone node leaves the logs that its metadata lacks where they are, so that they serve again with the right metadata.
@@ -233,6 +243,7 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
                 wakeup.is_listed.set(false);
             }
         }
+        strays.note_recovered_partitions(&shard.image());
         if wakeup.is_listed.get() {
             strays.note_bytes_set_aside(&shard.image(), &shard.shared.log_warnings);
         }
@@ -335,7 +346,7 @@ async fn healthy_log(shard: &Rc<Shard>, id: TopicIdPartition, flushed_to: Offset
 
 async fn evidence(
     shard: &Rc<Shard>,
-    Entry { log: stray, compared, is_topic_deleted }: &Entry,
+    Entry { log: stray, compared, is_topic_deleted, .. }: &Entry,
 ) -> Option<StrayEvidence> {
     let (image, strays) = (shard.image(), &shard.shared.stray_logs);
     let id @ TopicIdPartition { topic_id, .. } = id_in(&image, stray)?;

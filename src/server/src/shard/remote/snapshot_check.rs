@@ -101,14 +101,16 @@ impl CatalogCheck {
         shard.shared.is_catalog_uncompared.store(false, Ordering::Relaxed);
     }
 
-    /// When this generation last wrote the catalog. A damaged version may be of any time.
+    /// When this generation last wrote the catalog. A damaged version, and a later generation, count as newer than the disk.
     async fn read_written(&self, shard: &Rc<Shard>) -> Result<TimestampMs, String> {
         // Wrong credentials fail here. Below they would look like a missing catalog.
         let metadata = Metadata { shard: shard.clone(), logs: self.logs.clone() };
-        if let Standing::ReadOnly(why @ NotOwner::OtherStore(_)) = metadata.standing(CATALOG_RETRY_PAUSE).await? {
-            return Err(why.to_string());
-        }
         let mut latest = self.last_written;
+        match metadata.standing(CATALOG_RETRY_PAUSE).await? {
+            Standing::ReadOnly(why @ NotOwner::OtherStore(_)) => return Err(why.to_string()),
+            Standing::ReadOnly(NotOwner::Superseded { .. }) => return Ok(TimestampMs(latest.0.saturating_add(1))),
+            _ => {}
+        }
         for subject in &self.subjects {
             latest = match Series::new(subject.clone()).last_written_at(&self.logs.storage, self.generation).await {
                 Ok(written) => written.map_or(latest, |written| latest.max(TimestampMs(written))),
