@@ -277,10 +277,8 @@ fi
 step "Debian packages" install_packages $missing
 # What is fetched comes while the compiler works.
 start "python packages" python_packages
-if [ "$only" != packages ]; then
-  start "Apache Kafka tools" kafka_jars
-  start "object stores" object_stores
-fi
+start "Apache Kafka tools" kafka_jars
+[ "$only" = packages ] || start "object stores" object_stores
 case $only in
   quick)
     # With a test among the targets the features are those of cargo test, so the two share one build.
@@ -292,7 +290,7 @@ case $only in
     scenario_tools
     CORELOG_BIN=$target/debug/corelog scenarios clients "$@"; finish ;;
   packages)
-    require "release build" "python packages"
+    require "release build" "python packages" "Apache Kafka tools"
     start_packaging; collect packaging; scenarios packages packages "$@"; finish ;;
   clients) scenario_tools; require "release build"; scenarios clients "$@"; finish ;;
 esac

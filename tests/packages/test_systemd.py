@@ -25,7 +25,7 @@ mkdir upper work root
 mount -t overlay overlay -o "lowerdir=$TOOLS/systemd-root,upperdir=upper,workdir=work" root
 exec systemd-nspawn --quiet --directory root --private-network --register no --keep-unit --link-journal no --console pipe \
   --bind-ro "$TOOLS/corelog.deb:/corelog.deb" --bind-ro "$CHECKOUT:/checkout" --bind-ro "$CORELOG:/corelog" \
-  --bind-ro "$TOOLS/release:/release" --kill-signal KILL --boot -- --unit basic.target
+  --bind-ro "$TOOLS/release:/release" $JAVA_MOUNTS --kill-signal KILL --boot -- --unit basic.target
 """
 HELPERS = r"""
 server='--bootstrap-server localhost:9092'
@@ -54,6 +54,10 @@ class Machine:
             group.mkdir()
         # Without nspawn's own filter, the only filter of system calls is the one under test.
         env = {"PATH": os.environ["PATH"], "SYSTEMD_SECCOMP": "0", "TOOLS": TOOLS, "CHECKOUT": ROOT, "CORELOG": CORELOG}
+        # For Apache Kafka. Debian's JDK has links into /etc.
+        jdk = Path(shutil.which("java")).resolve().parents[1]
+        mounts = [f"{jdk}:/jdk", f"{TOOLS}/kafka-4.4.0:/kafka-libs", *Path("/etc").glob("java-*")]
+        env["JAVA_MOUNTS"] = " ".join(f"--bind-ro {mount}" for mount in mounts)
         with open(directory / "console", "w") as console:
             self.process = subprocess.Popen(
                 die_with_us(["unshare", "--mount", "sh", "-ec", BOOT, "sh", *self.groups]),

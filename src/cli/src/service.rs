@@ -1,6 +1,10 @@
 //! Finds the installed service's properties, for commands that are not told which node is meant.
 
+use crate::config_file;
+use crate::switch::kafka_service::KafkaService;
+use crate::switch::state::State;
 use corelog_config::meta_properties::META_PROPERTIES;
+use corelog_config::{Config, ConfigError};
 use corelog_ring::fs;
 use corelog_ring::process::exec;
 use std::io::ErrorKind;
@@ -14,6 +18,9 @@ const LOCAL_DIR: &str = "data";
 
 /// The properties file of the service, if one is installed. This user may be unable to read it.
 pub fn installed_file() -> Option<PathBuf> {
+    if let Some(kafka) = taken_over() {
+        return Some(kafka.properties_file.into());
+    }
     let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let home = variable("HOME");
     let user_dir = variable("XDG_CONFIG_HOME").or_else(|| Some(home.as_ref()?.join(".config")));
@@ -24,6 +31,17 @@ pub fn installed_file() -> Option<PathBuf> {
     });
     let is_users_program = home.is_some_and(|home| exec::program().starts_with(home));
     if is_users_program { of_user.or(of_system) } else { of_system.or(of_user) }
+}
+
+/// Loads the service's `file` with the overrides that the service has, or the node in `./data`.
+pub fn load(file: Option<PathBuf>) -> Result<Config, ConfigError> {
+    let service = taken_over().filter(|kafka| file.as_deref() == Some(Path::new(&kafka.properties_file)));
+    config_file::load(file, service.map(|kafka| kafka.overrides).unwrap_or_default())
+}
+
+/// Kafka's service, while corelog's runs with its settings.
+fn taken_over() -> Option<KafkaService> {
+    State::read().ok()?.map(|state| state.kafka)
 }
 
 /// The service's properties file, unless `./data` belongs to a node: that one comes first.

@@ -75,6 +75,7 @@ pub const MODULES: &[(&str, &[&str])] = &[
             "cluster_setup",
             "profile",
             "takeover",
+            "switch",
             "tools",
             "backup",
             "bucket_restore",

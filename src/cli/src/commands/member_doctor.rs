@@ -77,6 +77,16 @@ fn stored_cluster_id(report: &mut Report, config: &Config) -> Option<String> {
 
 pub(super) fn connect(config: &Config, to: &ListenerConfig, mechanism_key: &str) -> Result<Connection, ClientError> {
     let endpoint = Endpoint { host: to.host.clone(), port: to.port };
+    Connection::open(&endpoint, &client_options(config, to, mechanism_key)?, clock::mono().plus_ms(TIMEOUT_MS), false)
+}
+
+/// The node's own login at a listener.
+pub(super) fn client_options(
+    config: &Config,
+    to: &ListenerConfig,
+    mechanism_key: &str,
+) -> Result<Options, ClientError> {
+    let endpoint = Endpoint { host: to.host.clone(), port: to.port };
     let settings = SecuritySettings::of_listener(&config.settings, &to.name);
     let mechanism = settings.text(mechanism_key).unwrap_or("GSSAPI");
     let mut options = Options::of(&endpoint.to_string(), "corelog-doctor", &BTreeMap::new())?;
@@ -90,7 +100,7 @@ pub(super) fn connect(config: &Config, to: &ListenerConfig, mechanism_key: &str)
                 .into(),
         );
     }
-    Connection::open(&endpoint, &options, clock::mono().plus_ms(TIMEOUT_MS), false)
+    Ok(options)
 }
 
 fn controllers(report: &mut Report, config: &Config, member: &MemberConfig, cluster_id: Option<&str>) {

@@ -22,6 +22,7 @@ mod records;
 mod schemas;
 mod scripts;
 mod settings;
+mod switch;
 mod table;
 mod testing;
 mod top;

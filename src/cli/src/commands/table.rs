@@ -14,6 +14,7 @@ pub const TOOLS: &[Tool] = &[
     local::replica::TOOL,
     local::replay_journal::TOOL,
     local::takeover::TOOL,
+    super::switch::HAND_BACK,
     local::doctor::TOOL,
     local::restart::RESTART,
     local::size::TOOL,

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 const RUNNING_ATTEMPTS: usize = 3;
 
 /// What `takeover` takes.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct TakeoverArguments {
     /// The log directories; defaults to those in the properties file
     #[arg(value_name = "DIR")]
@@ -50,6 +50,16 @@ pub struct Takeover {
     pub lines: Vec<String>,
     /// Exit code 0, else 1.
     pub clear: bool,
+}
+
+/// `--check --running` for a configuration that is loaded already.
+///
+/// # Errors
+/// As of [`run`].
+pub fn check_running(config: &Config, now: TimestampMs) -> Result<Takeover, String> {
+    let arguments =
+        TakeoverArguments { check: true, running: true, config: Some(PathBuf::new()), ..Default::default() };
+    run(&arguments, &|_| Ok(config.clone()), now)
 }
 
 /// Runs it; `load` reads a properties file. Blocking.

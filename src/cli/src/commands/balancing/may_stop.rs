@@ -20,16 +20,13 @@ struct Objection {
     is_unavoidable: bool,
 }
 
-pub fn run(session: &mut Session<'_, '_>, id: i32, allows_unavoidable: bool) -> Result<(), ToolError> {
+pub(super) fn run(session: &mut Session<'_, '_>, id: i32, allows_unavoidable: bool) -> Result<(), ToolError> {
     loop {
         let (quorum, view) = (Quorum::watch(&mut session.cluster, id)?, observe::view(&mut session.cluster)?);
         if !view.knows(id) && !quorum.voters.contains_key(&id) && !quorum.running.contains_key(&id) {
             return Err(ToolError::Failed(format!("The cluster has no node {id}.")));
         }
-        let is_unavoidable = quorum.voters.len() < REDUNDANT_VOTERS;
-        let mut objections =
-            Vec::from_iter(quorum.objection_to_stop(id).map(|text| Objection { text, is_unavoidable }));
-        objections.extend(of_partitions(&mut session.cluster, &view, id)?);
+        let mut objections = find_objections(&mut session.cluster, &quorum, &view, id)?;
         objections.retain(|it| !(it.is_unavoidable && allows_unavoidable));
         let is_final = objections.is_empty() || objections.iter().any(|it| it.is_unavoidable);
         if is_final || session.target.timeout.is_none() || session.has_timed_out() {
@@ -39,6 +36,24 @@ pub fn run(session: &mut Session<'_, '_>, id: i32, allows_unavoidable: bool) -> 
         }
         session.pause()?;
     }
+}
+
+/// Why the cluster cannot spare the node now.
+pub fn objections_to_stop(cluster: &mut Cluster, id: i32) -> Result<Vec<String>, ClientError> {
+    let (quorum, view) = (Quorum::watch(cluster, id)?, observe::view(cluster)?);
+    let found = find_objections(cluster, &quorum, &view, id)?;
+    Ok(found.into_iter().map(|it| it.text).chain(hidden_partitions(cluster)?).collect())
+}
+
+fn find_objections(
+    cluster: &mut Cluster,
+    quorum: &Quorum,
+    view: &View,
+    id: i32,
+) -> Result<Vec<Objection>, ClientError> {
+    let is_unavoidable = quorum.voters.len() < REDUNDANT_VOTERS;
+    let of_quorum = quorum.objection_to_stop(id).map(|text| Objection { text, is_unavoidable });
+    Ok(of_quorum.into_iter().chain(of_partitions(cluster, view, id)?).collect())
 }
 
 fn answer(session: &mut Session<'_, '_>, id: i32, objections: &[Objection]) -> Result<(), ToolError> {

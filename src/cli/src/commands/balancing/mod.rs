@@ -6,10 +6,10 @@
 pub mod accept_recovery;
 mod apply;
 pub mod balancer;
-mod may_stop;
+pub mod may_stop;
 pub mod node;
 mod observe;
 mod report;
 mod request;
 mod session;
-mod voters;
+pub mod voters;

@@ -4,7 +4,7 @@ use super::{failed, print_report, service_file};
 use crate::commands::member_doctor::examine_member;
 use crate::commands::node_doctor::examine_node;
 use crate::commands::{Streams, Style, Tool, ToolError};
-use crate::{config_file, doctor};
+use crate::{doctor, service};
 use clap::{Args, FromArgMatches};
 use corelog_ring::fs;
 use std::path::PathBuf;
@@ -44,7 +44,7 @@ fn run(arguments: DoctorArguments, streams: &mut Streams<'_>) -> Result<(), Tool
             None
         })
     });
-    let config = config_file::load(file, Vec::new()).map_err(failed)?;
+    let config = service::load(file).map_err(failed)?;
     let report = doctor::report_hung_dirs(&config).unwrap_or_else(|| {
         let mut report = doctor::run(&config, &|path| fs::read(path), arguments.self_test);
         doctor::examine_metadata_disk(&mut report, &config);

@@ -35,7 +35,7 @@ fn config_of_existing(node: &NodeArguments, streams: &mut Streams<'_>) -> Result
     if !node.is_empty() {
         return config_of(node);
     }
-    config_file::load(service_file(streams).map_err(failed)?, Vec::new()).map_err(failed)
+    service::load(service_file(streams).map_err(failed)?).map_err(failed)
 }
 
 /// [`service::default_file`], announced on standard error.

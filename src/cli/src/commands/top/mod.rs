@@ -7,7 +7,7 @@ mod source;
 
 use super::{Output, Streams, Style, Tool, ToolError, connect, print, profile};
 use crate::profile::{ADMIN_SERVERS, Properties};
-use crate::{config_file, service};
+use crate::service;
 use clap::{Args, FromArgMatches};
 use corelog_ring::process::Signals;
 use corelog_ring::terminal::Terminal;
@@ -114,7 +114,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
 /// The installed service, if it answers.
 fn service_source(streams: &mut Streams<'_>) -> Result<Option<Source>, String> {
     let Some(file) = service::default_file()? else { return Ok(None) };
-    let source = Source::of_node(&config_file::read(&file).map_err(|error| error.to_string())?)?;
+    let source = Source::of_node(&service::load(Some(file.clone())).map_err(|error| error.to_string())?)?;
     source.probe()?;
     let _ = writeln!(streams.err, "Using {}", file.display());
     Ok(Some(source))

@@ -1,0 +1,128 @@
+//! What the cluster holds before a node stops, and whether it holds that again afterwards.
+
+use crate::client::offsets::LATEST;
+use crate::client::{ClientError, Cluster};
+use crate::commands::balancing::may_stop::objections_to_stop;
+use crate::commands::balancing::voters::Quorum;
+use crate::switch::state::{NodeFacts, Observation, Offsets};
+use corelog_base::TopicPartition;
+use corelog_ring::plain::pause;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+pub fn explain(error: &ClientError) -> String {
+    format!(
+        "Cannot examine the cluster: {error}\nTo use an administrator's login, give --bootstrap-server and --command-config."
+    )
+}
+
+pub fn observe(cluster: &mut Cluster, node: &NodeFacts) -> Result<Observation, ClientError> {
+    let id = cluster.call(|cluster| cluster.metadata(Some(&[])))?.cluster_id.unwrap_or_default();
+    if *id != *node.cluster_id {
+        return Err(ClientError::Config(format!(
+            "the brokers are of cluster {id:?}, and the node of {}",
+            node.cluster_id
+        )));
+    }
+    let objections = objections_to_stop(cluster, node.id)?;
+    let mut in_sync = BTreeSet::new();
+    for topic in cluster.topics()?.into_values() {
+        let served = topic.partitions.iter().filter(|it| it.isr.contains(&node.id) && it.leader.is_some());
+        in_sync.extend(served.map(|it| TopicPartition::new(&*topic.name, it.index)));
+    }
+    let log_ends = by_topic(cluster.offsets_at(&in_sync, LATEST)?);
+    let mut group_offsets = BTreeMap::new();
+    for group in cluster.list_groups()?.into_iter().filter(|group| node.is_broker && group.kind != "Share") {
+        let offsets = committed(cluster, &group.id)?;
+        group_offsets.insert(group.id, offsets);
+    }
+    Ok(Observation { objections, log_ends, group_offsets })
+}
+
+/// Waits until the node is in sync, or `on_wait` fails. That gets what is awaited. Returns the offsets that are lower than `before`.
+pub fn await_return(
+    cluster: &mut Cluster,
+    node: &NodeFacts,
+    before: &Observation,
+    on_wait: &mut dyn FnMut(&str) -> Result<(), String>,
+) -> Result<Vec<String>, String> {
+    loop {
+        let outcome = match pending(cluster, node, before) {
+            Ok(Ok(partitions)) => regressions(cluster, before, &partitions).map(Ok),
+            waiting => waiting.map(|pending| pending.map(|_| Vec::new())),
+        };
+        let waiting_for = match outcome {
+            Ok(Ok(lower)) => return Ok(lower),
+            Ok(Err(what)) => what,
+            Err(error) if error.is_retriable() || matches!(error, ClientError::Timeout(_)) => {
+                format!("the cluster: {error}")
+            }
+            Err(error) => return Err(explain(&error)),
+        };
+        on_wait(&waiting_for)?;
+        pause(POLL_INTERVAL);
+    }
+}
+
+/// The observed partitions that still exist, or else what the node has yet to do.
+fn pending(
+    cluster: &mut Cluster,
+    node: &NodeFacts,
+    before: &Observation,
+) -> Result<Result<BTreeSet<TopicPartition>, String>, ClientError> {
+    let brokers = cluster.call(|cluster| cluster.metadata(Some(&[])))?.brokers;
+    if node.is_broker && brokers.iter().all(|broker| broker.node_id != node.id) {
+        return Ok(Err(format!("broker {} to register", node.id)));
+    }
+    let (mut existing, mut behind) = (BTreeSet::new(), 0);
+    for topic in cluster.topics()?.into_values() {
+        let Some(ends) = before.log_ends.get(&topic.name) else { continue };
+        for partition in topic.partitions.iter().filter(|it| ends.contains_key(&it.index)) {
+            let is_back = partition.leader.is_some() && partition.isr.contains(&node.id);
+            behind += usize::from(partition.replicas.contains(&node.id) && !is_back);
+            existing.insert(TopicPartition::new(&*topic.name, partition.index));
+        }
+    }
+    if behind > 0 {
+        return Ok(Err(format!("{behind} replica(s) to catch up")));
+    }
+    let quorum = Quorum::watch(cluster, node.id)?;
+    let is_behind = quorum.voters.contains_key(&node.id) && !quorum.caught_up.contains(&node.id);
+    Ok(if is_behind { Err(format!("voter {} to catch up", node.id)) } else { Ok(existing) })
+}
+
+fn regressions(
+    cluster: &mut Cluster,
+    before: &Observation,
+    partitions: &BTreeSet<TopicPartition>,
+) -> Result<Vec<String>, ClientError> {
+    let topics = cluster.topics()?;
+    let lower = |what: &str, before: &Offsets, after: &Offsets| {
+        let existing = before.iter().filter(|(topic, _)| topics.contains_key(*topic));
+        let rows = existing.flat_map(|(topic, offsets)| offsets.iter().map(move |(index, old)| (topic, index, old)));
+        Vec::from_iter(rows.filter_map(|(topic, index, old)| match after.get(topic).and_then(|it| it.get(index)) {
+            Some(new) if new >= old => None,
+            Some(new) => Some(format!("{what} {topic}-{index} was {old}, and is {new}.")),
+            None => Some(format!("{what} {topic}-{index} was {old}, and is gone.")),
+        }))
+    };
+    let mut found = lower("The end of", &before.log_ends, &by_topic(cluster.offsets_at(partitions, LATEST)?));
+    for (group, offsets) in &before.group_offsets {
+        found.extend(lower(&format!("The offset of group {group:?} in"), offsets, &committed(cluster, group)?));
+    }
+    Ok(found)
+}
+
+fn committed(cluster: &mut Cluster, group: &str) -> Result<Offsets, ClientError> {
+    Ok(by_topic(cluster.committed(group)?.into_iter().map(|(at, committed)| (at, committed.offset))))
+}
+
+fn by_topic(offsets: impl IntoIterator<Item = (TopicPartition, i64)>) -> Offsets {
+    let mut topics = Offsets::new();
+    for (at, offset) in offsets {
+        topics.entry(at.topic.to_string()).or_default().insert(at.partition, offset);
+    }
+    topics
+}

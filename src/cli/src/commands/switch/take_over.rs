@@ -1,0 +1,126 @@
+//! From Kafka's service to corelog's.
+
+use super::hand_back::return_to_kafka;
+use super::session::{POLL_INTERVAL, Session, Stop, SwitchArguments, elapsed, refuse_any};
+use super::step::Step;
+use crate::commands::{Streams, ToolError};
+use crate::switch::kafka_service::{GivenArguments, KafkaService};
+use crate::switch::state::{DIR, NodeFacts, Phase, State};
+use crate::switch::systemd::{Activity, CORELOG_UNIT, Unit, systemctl, write_file};
+use crate::switch::unit_text::{self, DROP_IN};
+use corelog_ring::clock;
+use corelog_ring::plain::pause;
+use std::path::Path;
+
+/// For a JVM that outlives its unit, as with `KillMode=none`.
+const EXIT_TIMEOUT_MS: i64 = 300_000;
+
+/// With `is_check` nothing changes.
+pub fn take_over(
+    unit: &str,
+    given: &GivenArguments<'_>,
+    is_check: bool,
+    arguments: &SwitchArguments,
+    streams: &mut Streams<'_>,
+) -> Result<(), ToolError> {
+    Session::run(arguments, streams, |session| {
+        let unit = Unit::show(unit)?;
+        let name = unit.get("Id");
+        let state = match State::read()? {
+            Some(state) if state.kafka.unit != name => {
+                return Err(Stop::Refused(format!("{CORELOG_UNIT} has taken over {} already.", state.kafka.unit)));
+            }
+            _ if unit.activity() == Activity::Running => plan(session, &unit, given)?,
+            Some(state) if state.phase == Phase::TakenOver => {
+                session.say(format!("{name} has been taken over already. corelog hand-back undoes that."));
+                return Ok(());
+            }
+            Some(state) => {
+                session.say(format!("The takeover of {name} is not finished."));
+                State { phase: Phase::TakingOver, ..state }
+            }
+            None if unit.exists() => {
+                return Err(Stop::Refused(format!("{name} does not run. Start it, so that its settings can be read.")));
+            }
+            None => return Err(Stop::Refused(format!("There is no unit {name}. Name Kafka's with --service."))),
+        };
+        if is_check {
+            session.say("Nothing was changed. Repeat the command without --check to take the node over.");
+            return Ok(());
+        }
+        switch(session, state)
+    })
+}
+
+fn plan(session: &mut Session<'_, '_>, unit: &Unit, given: &GivenArguments<'_>) -> Result<State, Stop> {
+    if Unit::show(CORELOG_UNIT)?.activity() != Activity::Stopped {
+        return Err(Stop::Refused(format!(
+            "{CORELOG_UNIT} is running. If that node is not needed, stop it with systemctl stop corelog."
+        )));
+    }
+    let kafka = KafkaService::of_running(unit, given).map_err(Stop::Refused)?;
+    let keys = Vec::from_iter(kafka.overrides.iter().map(|(key, _)| &**key)).join(", ");
+    session.say(format!("{} runs Apache Kafka as user {}, with {}.", kafka.unit, kafka.user_id, kafka.properties_file));
+    if !keys.is_empty() {
+        session.say(format!("Its command line overrides {keys}."));
+    }
+    session.say(format!(
+        "The plan: stop and disable it, and start and enable {CORELOG_UNIT} with these settings in {DROP_IN}.\n\
+         Further commands of Kafka's unit, such as ExecStartPre=, will not run."
+    ));
+    unit_text::as_kafka(&kafka, &environment_file()).lines().for_each(|line| session.say(format!("  {line}")));
+    session.say("Checking the node as that user, in corelog's sandbox:");
+    let checked = session.step(&kafka, &NodeFacts::default(), Step::CheckTakeover, None)?;
+    refuse_any("Nothing was changed, because corelog would not start", &checked.problems)?;
+    let before = session.step(&kafka, &checked.node, Step::Observe, None)?.observation;
+    session.check_spared(&before.objections)?;
+    Ok(State {
+        phase: Phase::TakingOver,
+        kafka,
+        node: checked.node,
+        before: Some(before),
+        stopped_at_ms: clock::now().wall.0,
+    })
+}
+
+fn environment_file() -> String {
+    format!("{DIR}/environment")
+}
+
+fn switch(session: &mut Session<'_, '_>, mut state: State) -> Result<(), Stop> {
+    state.write()?;
+    let kafka = &state.kafka;
+    write_file(Path::new(&environment_file()), &unit_text::environment_file(kafka))?;
+    write_file(Path::new(DROP_IN), &unit_text::drop_in(kafka, &session.program, &environment_file()))?;
+    systemctl(&["daemon-reload"])?;
+    systemctl(&["enable", CORELOG_UNIT])?;
+    session.stop(&kafka.unit)?;
+    let deadline = clock::mono().plus_ms(EXIT_TIMEOUT_MS);
+    while kafka.is_running() {
+        if clock::mono() > deadline {
+            return Err(
+                format!("Kafka's process {} still runs. End it, and repeat this command.", kafka.process_id).into()
+            );
+        }
+        pause(POLL_INTERVAL);
+    }
+    if !session.start(CORELOG_UNIT)? {
+        session.say("corelog did not start. Handing the node back.");
+        let unit = kafka.unit.clone();
+        return_to_kafka(session, state)?;
+        return Err(Stop::Refused(format!("corelog did not start, and {unit} runs again. See journalctl -u corelog")));
+    }
+    session.say(format!("corelog serves, {} after the stop began.", elapsed(&state)));
+    if Unit::show(&kafka.unit)?.exists() {
+        systemctl(&["disable", &kafka.unit])?;
+    }
+    let lower = session.await_return(&state, CORELOG_UNIT)?;
+    (state.phase, state.before) = (Phase::TakenOver, None);
+    state.write()?;
+    refuse_any(
+        "corelog runs the node, but offsets went back. A reset or a deletion meanwhile has that effect too",
+        &lower,
+    )?;
+    session.say("corelog runs the node now. To go back: corelog hand-back");
+    Ok(())
+}

@@ -1,0 +1,163 @@
+"""`corelog takeover --service` and `corelog hand-back`, with Apache Kafka under a real systemd (docs/start/MIGRATION.md)."""
+
+import re
+
+import pytest
+from harness import manual
+from harness.observe import eventually
+
+from packages.test_systemd import machine  # noqa: F401, a fixture
+
+pytestmark = pytest.mark.container
+
+PAGE = "docs/start/MIGRATION.md"
+INSTALL = r"""
+CORELOG_SETUP=no /checkout/scripts/install.sh --prefix /usr/local --binary /corelog --no-tune
+useradd --system --create-home kafka
+install -d -m 700 -o kafka -g kafka /etc/kafka /usr/local/kafka
+install /dev/stdin /usr/local/bin/sudo <<<$'#!/bin/sh\nexec "$@"'
+install /dev/stdin /usr/local/bin/start-kafka <<'END'
+#!/bin/sh
+java="/jdk/bin/java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC $KAFKA_OPTS -cp /kafka-libs/* kafka.Kafka"
+set -f
+if [ "$1" = -daemon ]; then shift; nohup $java "$@" >/dev/null 2>&1 </dev/null & else exec $java "$@"; fi
+END
+"""
+PROPERTIES = """
+process.roles=broker,controller
+node.id=1
+controller.quorum.voters=1@localhost:9093
+controller.listener.names=CONTROLLER
+listeners=PLAINTEXT://localhost:9092,SASL_PLAINTEXT://localhost:9094,CONTROLLER://localhost:9093
+advertised.listeners=PLAINTEXT://localhost:9092,SASL_PLAINTEXT://localhost:9094
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
+inter.broker.listener.name=SASL_PLAINTEXT
+sasl.enabled.mechanisms=PLAIN
+sasl.mechanism.inter.broker.protocol=PLAIN
+offsets.topic.replication.factor=1
+offsets.topic.num.partitions=1
+"""
+JAAS = 'KafkaServer { org.apache.kafka.common.security.plain.PlainLoginModule required username="b" password="s" user_b="s"; };'
+OPTIONS = "KAFKA_OPTS=-Djava.security.auth.login.config=/etc/kafka/jaas.conf"
+#: The log directory and the unit's settings.
+UNITS = {
+    "tutorial": ("/home/kafka/logs", [
+        f'Environment="{OPTIONS}"', "ExecStart=/bin/sh -c 'start-kafka /etc/kafka/server.properties >/home/kafka/kafka.log 2>&1'",
+    ]),
+    "role": ("/usr/local/kafka/100% $data", [
+        "Type=forking", "EnvironmentFile=/etc/default/kafka", "WorkingDirectory=/etc/kafka", "MemoryMax=4G", "UMask=0027",
+        "ExecStart=/usr/local/bin/start-kafka -daemon server.properties --override log.dirs=${DATA}",
+    ]),
+}
+ONE_RUNS = "systemctl is-active kafka corelog || true"
+KAFKA, CORELOG = "active\ninactive\n", "inactive\nactive\n"
+
+
+def write(machine, path, text):
+    machine(f"install -m 600 -o kafka /dev/stdin {path} <<'END'\n{text}\nEND")
+
+
+def add_unit(machine, name, settings):
+    lines = ["[Service]", "User=kafka", "SuccessExitStatus=143", *settings, "[Install]", "WantedBy=multi-user.target"]
+    machine(f"cat >/etc/systemd/system/{name}.service <<'END'\n" + "\n".join(lines) + f"\nEND\nsystemctl enable --now {name}")
+
+
+def start_kafka(machine, shape):
+    data, settings = UNITS[shape]
+    machine(INSTALL)
+    write(machine, "/etc/kafka/jaas.conf", JAAS)
+    write(machine, "/etc/default/kafka", f"{OPTIONS}\nDATA='{data}'\nODD='a \"b\" \\c $d `e`'")
+    write(machine, "/etc/kafka/server.properties", f"{PROPERTIES}log.dirs={data}")
+    machine("as kafka /corelog storage format -t $(corelog storage random-uuid) -c /etc/kafka/server.properties")
+    if shape == "role":
+        write(machine, "/etc/kafka/server.properties", PROPERTIES)
+    add_unit(machine, "kafka", settings)
+    machine("write one; kafka-consumer-groups $server --reset-offsets --group g --topic t --to-latest --execute")
+
+
+def boot(machine):
+    """Which of the two start when a boot wants both units."""
+    return machine(f"systemctl stop kafka corelog; systemctl restart multi-user.target; {ONE_RUNS}")
+
+
+def interrupt(machine, command, *calls):
+    """Runs the command once for each of its calls of systemctl, and kills it just after that call."""
+    for call in calls:
+        machine(f"""
+            mkdir -p /opt/fake
+            printf '#!/bin/sh\\n/usr/bin/systemctl "$@" || exit\\n[ "$*" != "{call}" ] || kill -9 $PPID\\n' | install /dev/stdin /opt/fake/systemctl
+            PATH=/opt/fake:$PATH {command} && code=0 || code=$?
+            [ $code = 137 ]
+        """)
+
+
+def test_a_single_node_is_taken_over_and_handed_back_although_both_commands_are_interrupted(machine):
+    start_kafka(machine, "role")
+    kafkas_files = "cd /etc; stat -c '%n %U %a' kafka kafka/*; sha256sum kafka/* default/kafka systemd/system/kafka.service"
+    before, take_over = machine(kafkas_files), manual.example(PAGE, "sh switch").strip()
+    assert "--accept-outage" in machine.refusal(take_over) and "needs root" in machine.refusal("as kafka /corelog takeover --service kafka")
+    take_over += " --accept-outage"
+    assert "Nothing was changed" in machine(manual.example(PAGE, "sh plan").strip() + " --accept-outage")
+    assert machine(ONE_RUNS) == KAFKA and machine("ls -A /etc/corelog") == "server.properties\n"
+
+    interrupt(machine, take_over, "enable corelog.service", "stop --no-block kafka.service", "start --no-block corelog.service")
+    assert boot(machine) == CORELOG
+    interrupt(machine, take_over, "disable kafka.service")
+    assert "No offset went back in 2 partition(s) and 1 group(s)" in machine(take_over)
+    assert machine("systemctl is-enabled kafka corelog || true") == "disabled\nenabled\n" and "already" in machine(take_over)
+    assert machine("show MemoryMax; show UMask; stat -c %U /proc/$(show MainPID)") == f"{4 << 30}\n0027\nkafka\n"
+    assert 'ODD=a "b" \\c $d `e`' in machine("tr '\\0' '\\n' </proc/$(show MainPID)/environ")
+    machine("corelog status; systemctl reload corelog; kafka-configs $server --alter --topic t --add-config flush.messages=1; write two")
+
+    hand_back = manual.example(PAGE, "sh back").strip() + " --accept-outage"
+    machine("kafka-configs $server --alter --topic t --add-config confluent.key.subject.name.strategy=io.confluent.kafka.serializers.subject.TopicNameStrategy")
+    machine("ln /usr/local/kafka/*/t-0/*0.log /usr/local/kafka/backup")
+    refusal = machine.refusal(hand_back)
+    assert "Delete that key from topic t" in refusal and "hard-linked" in refusal and machine(ONE_RUNS) == CORELOG
+    machine("rm /usr/local/kafka/backup; kafka-configs $server --alter --topic t --delete-config confluent.key.subject.name.strategy")
+    machine("drop_in Restart=no; write three; kill -9 $(show MainPID); ls /usr/local/kafka/*/.corelog-journal-*")
+    interrupt(machine, hand_back, "stop --no-block corelog.service", "enable kafka.service", "disable corelog.service", "start --no-block kafka.service")
+    assert "kafka.service runs the node now" in machine(hand_back)
+    assert machine("records 3") == "one\ntwo\nthree\n" and machine(kafkas_files) == before
+    assert machine("find /usr/local/kafka ! -user kafka; ls -A /etc/corelog; systemctl is-enabled kafka corelog || true") == "server.properties\nenabled\ndisabled\n"
+
+
+def test_what_would_fail_is_refused_while_kafka_runs_and_a_failed_start_brings_kafka_back(machine):
+    start_kafka(machine, "tutorial")
+    take_over = "corelog takeover --accept-outage --service"
+    add_unit(machine, "wrapper", ["ExecStart=/bin/sleep 1000"])
+    assert "--config" in machine.refusal(f"{take_over} wrapper") and "no unit" in machine.refusal(f"{take_over} kafak")
+    machine("mkdir /etc/systemd/system/wrapper.service.requires; ln -s ../kafka.service /etc/systemd/system/wrapper.service.requires; systemctl daemon-reload")
+    assert "would stop with kafka.service: wrapper.service" in machine.refusal(f"{take_over} kafka")
+    machine("rm -r /etc/systemd/system/wrapper.service.requires; drop_in InaccessiblePaths=/etc/kafka/jaas.conf")
+    assert "jaas.conf" in machine.refusal(f"{take_over} kafka")
+    pid = machine("systemctl show --value --property MainPID kafka")
+    machine("drop_in ExecStartPre=/bin/false")
+    assert "kafka.service runs again" in machine.refusal(f"{take_over} kafka")
+    assert machine(ONE_RUNS) == KAFKA and machine("systemctl show --value --property MainPID kafka") != pid
+    machine(f"write two; drop_in; {take_over} kafka; write three")
+    assert boot(machine) == CORELOG and machine("records 3") == "one\ntwo\nthree\n"
+
+
+def test_a_node_of_a_secured_cluster_goes_there_and_back_under_load(machine):
+    machine(INSTALL)
+    steps = machine("cd /home/kafka; as kafka /corelog cluster-setup create localhost:9092 localhost:9192 localhost:9292").replace("\\\n", "")
+    for line in re.findall(r"corelog (storage format .*)", steps):
+        machine(f"cd /home/kafka; as kafka /corelog {line}")
+    for node in 1, 2, 3:
+        add_unit(machine, f"kafka{node}", [f"ExecStart=/usr/local/bin/start-kafka /home/kafka/cluster/node-{node}/server.properties"])
+    machine("corelog profile add all --dir /home/kafka/cluster")
+    eventually(lambda: machine("corelog topics --create --topic t --partitions 3 >&2 && echo created || true"), "the cluster", 120)
+    machine("corelog verifiable-producer --topic t --throughput 200 --acks -1 >/root/sent 2>&1 </dev/null & echo $! >/root/producer")
+    machine("corelog node may-stop 1 --timeout 100; systemctl stop kafka3")
+    assert "The quorum would be lost" in machine.refusal("corelog takeover --service kafka1")
+    machine("systemctl start kafka3; corelog node may-stop 1 --timeout 100")
+    taken = machine("corelog takeover --service kafka1")
+    assert "The cluster can spare the node" in taken and "No offset went back" in taken
+    print(taken)
+    admin = "--bootstrap-server localhost:9192 --command-config /home/kafka/cluster/admin.properties"
+    assert "No offset went back" in machine(f"corelog hand-back {admin}")
+    machine("kill $(</root/producer); while kill -0 $(</root/producer); do sleep 0.1; done")
+    acknowledged = set(re.findall(r'producer_send_success.*?"value":"(\d+)"', machine("cat /root/sent")))
+    stored = set(machine("corelog console-consumer --topic t --from-beginning --timeout-ms 8000 || true").split())
+    assert len(acknowledged) > 200 and acknowledged <= stored
