@@ -4,6 +4,7 @@
 
 use crate::cluster_setup::{self, PropertiesText};
 use corelog_config::properties;
+use corelog_log::removal::disk;
 use corelog_ring::fs;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -97,7 +98,7 @@ impl Profiles {
             self.select(None)?;
         }
         let file = self.file(name)?;
-        fs::remove_file(&file).map_err(|error| format!("Cannot remove {}: {error}", file.display()))
+        disk::delete_auxiliary(&file).map_err(|error| format!("Cannot remove {}: {error}", file.display()))
     }
 
     /// A directory that this user may not read, as after `sudo -u`, selects none.

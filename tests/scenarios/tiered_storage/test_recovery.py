@@ -923,7 +923,7 @@ def test_the_oldest_records_that_a_half_copied_bucket_lacks_are_named_and_served
     same_topic(topic, node).check_records()
 
 
-@pytest.mark.parametrize("failure", [None, (503, "ServiceUnavailable"), (403, "InvalidAccessKeyId")], ids=str)
+@pytest.mark.parametrize("failure", [None, (503, "ServiceUnavailable"), (403, "InvalidAccessKeyId")], ids=["up", "down", "denied"])
 def test_a_snapshot_is_noticed_by_the_catalog_although_its_partitions_uploaded_nothing_more(minio, make_node, tmp_path, failure):
     with Proxy(minio) as proxy:
         node = started(make_node(**(bucket := minio.bucket()).properties(proxy.port)))

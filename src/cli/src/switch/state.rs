@@ -2,6 +2,7 @@
 
 use super::kafka_service::KafkaService;
 use super::systemd::write_file;
+use corelog_log::removal::disk;
 use corelog_ring::fs;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -86,6 +87,6 @@ impl State {
     }
 
     pub fn remove() -> Result<(), String> {
-        fs::remove_dir_all(Path::new(DIR)).map_err(|error| format!("Cannot remove {DIR}: {error}"))
+        disk::delete_auxiliary_dir(Path::new(DIR)).map_err(|error| format!("Cannot remove {DIR}: {error}"))
     }
 }

@@ -1,5 +1,6 @@
 //! Asks and instructs systemd, through `systemctl`.
 
+use corelog_log::removal::disk;
 use corelog_ring::fs;
 use corelog_ring::process::exec;
 use std::collections::BTreeMap;
@@ -83,10 +84,10 @@ pub fn write_file(path: &Path, text: &str) -> Result<(), String> {
 }
 
 /// A file that is absent already is no error.
-pub fn remove_file(path: &Path) -> Result<(), String> {
+pub fn delete_file(path: &Path) -> Result<(), String> {
     if !fs::exists(path) {
         return Ok(());
     }
-    let removed = fs::remove_file(path).and_then(|()| fs::sync_dir(path.parent().unwrap_or(path)));
+    let removed = disk::delete_auxiliary(path).and_then(|()| fs::sync_dir(path.parent().unwrap_or(path)));
     removed.map_err(|error| format!("Cannot remove {}: {error}", path.display()))
 }

@@ -4,7 +4,7 @@ use super::session::{Session, Stop, SwitchArguments, refuse_any};
 use super::step::Step;
 use crate::commands::{Style, Tool};
 use crate::switch::state::{Phase, State};
-use crate::switch::systemd::{Activity, CORELOG_UNIT, Unit, remove_file, systemctl};
+use crate::switch::systemd::{Activity, CORELOG_UNIT, Unit, delete_file, systemctl};
 use crate::switch::unit_text::DROP_IN;
 use clap::{Args, FromArgMatches};
 use corelog_ring::{clock, fs};
@@ -75,7 +75,7 @@ pub fn return_to_kafka(session: &mut Session<'_, '_>, mut state: State) -> Resul
     }
     systemctl(&["enable", &kafka.unit]).or_else(|_| systemctl(&["enable", &kafka.unit_file]))?;
     systemctl(&["disable", CORELOG_UNIT])?;
-    remove_file(Path::new(DROP_IN))?;
+    delete_file(Path::new(DROP_IN))?;
     systemctl(&["daemon-reload"])?;
     if !session.start(&kafka.unit)? {
         let unit = &kafka.unit;

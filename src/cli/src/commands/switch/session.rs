@@ -6,7 +6,7 @@ use crate::commands::{Streams, ToolError, connect};
 use crate::switch::kafka_service::KafkaService;
 use crate::switch::state::{FILE_BYTES_MAX, NodeFacts, RUNTIME_DIR, State, create_private_dir};
 use crate::switch::systemd::{
-    Activity, CORELOG_UNIT, Unit, remove_file, require_running, service_program, systemctl, write_file,
+    Activity, CORELOG_UNIT, Unit, delete_file, require_running, service_program, systemctl, write_file,
 };
 use crate::switch::unit_text::{self, DROP_IN};
 use clap::Args;
@@ -136,7 +136,7 @@ impl<'a, 'b> Session<'a, 'b> {
         systemctl(&["start", "--no-block", STEP_UNIT])?;
         let answer = self.follow_step(Path::new(&output), watched);
         let _ = (systemctl(&["stop", STEP_UNIT]), systemctl(&["reset-failed", STEP_UNIT]));
-        files.iter().try_for_each(|(path, _)| remove_file(Path::new(path)))?;
+        files.iter().try_for_each(|(path, _)| delete_file(Path::new(path)))?;
         answer
     }
 
