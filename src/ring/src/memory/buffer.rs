@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 /// Buffers of at least this many bytes are pooled.
 pub const POOLED_BYTES_MIN: usize = 32 << 10;
-/// Larger ones go back to the allocator: they are rare, and their pages dear.
-const POOLED_BYTES_MAX: usize = 4 << 20;
+/// Larger ones go back to the allocator. By default a follower's fetch responses and franz-go's requests have up to 10 MiB.
+pub const POOLED_BYTES_MAX: usize = 12 << 20;
 
 /// A buffer being filled. Its memory returns to the pool when it, or the [`Bytes`] made of it, is dropped.
 #[derive(Default)]
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn what_was_filled_is_what_comes_out() {
-        for size in [10, POOLED_BYTES_MIN, 1 << 20, 5 << 20] {
+        for size in [10, POOLED_BYTES_MIN, 1 << 20, POOLED_BYTES_MAX + 1] {
             let mut buffer = Buffer::with_capacity(size);
             buffer.extend(&vec![7; size]);
             assert_eq!(buffer.freeze(), vec![7; size]);

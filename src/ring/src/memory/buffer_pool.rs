@@ -43,13 +43,22 @@ impl BufferPool {
         state.idle.remove(index)
     }
 
-    /// Keeps `memory` for the next use, if there is room.
+    /// Keeps `memory` for the next use. The buffers that have been idle longest make room, since their sizes are out of use.
     pub fn give_back(&self, memory: Vec<u8>) {
         let mut state = lock(&self.state);
-        if state.taken > 0 && state.idle_bytes + memory.capacity() <= self.idle_bytes_max {
-            state.idle_bytes += memory.capacity();
-            state.idle.push(memory);
+        if state.taken == 0 || memory.capacity() > self.idle_bytes_max {
+            return;
         }
+        state.idle_bytes += memory.capacity();
+        state.idle.push(memory);
+        let mut evicted = Vec::new();
+        while state.idle_bytes > self.idle_bytes_max {
+            let oldest = state.idle.remove(0);
+            state.idle_bytes -= oldest.capacity();
+            evicted.push(oldest);
+        }
+        // They are freed outside the lock.
+        drop(state);
     }
 
     /// The number of buffers taken since the last release; `None` if there is nothing to release.
@@ -99,6 +108,13 @@ mod tests {
         assert_eq!(pool.idle_bytes(), 2000);
         let _taken = [pool.take(1000), pool.take(500)];
         assert_eq!((pool.idle_bytes(), pool.uses()), (1000, Some(5)));
+    }
+
+    #[test]
+    fn a_new_size_replaces_those_that_are_out_of_use() {
+        let pool = BufferPool::new(2000);
+        [900, 800, 1200, 2001].into_iter().for_each(|size| pool.give_back(pool.take(size)));
+        assert_eq!(pool.idle_bytes(), 800 + 1200);
     }
 
     #[test]

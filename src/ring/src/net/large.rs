@@ -3,7 +3,7 @@
 use super::budget::Ticket;
 use super::chunk::{Chunk, ChunkMemory};
 use super::stream::Stream;
-use crate::buffer::Buffer;
+use crate::buffer::{Buffer, POOLED_BYTES_MAX};
 use crate::errno;
 use crate::reactor::{Core, Keep, Op, Owner, Request, SocketCall};
 use crate::runtime::sleep;
@@ -16,7 +16,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 /// A frame claimed to be larger gets room as its bytes arrive, doubling.
-const ROOM_AT_ONCE_BYTES_MAX: usize = 4 << 20;
+const ROOM_AT_ONCE_BYTES_MAX: usize = POOLED_BYTES_MAX;
 /// The same when the budget is short, or many frames are incomplete.
 const SCARCE_ROOM_AT_ONCE_BYTES_MAX: usize = 16 << 10;
 
