@@ -117,6 +117,9 @@ def test_a_production_cluster_and_its_upgrade(network):
     for target in job["static_configs"][0]["targets"]:
         eventually(lambda: workstation.succeeds(f"cd cluster; {curl} {job['scheme']}://{target}/metrics | grep -x 'corelog_serving 1'"), target, 60)
 
+    console = "curl -s --noproxy '*' --cacert cluster/ca.pem https://kafka1.example.com:9644/console/api/topics -o /dev/null -w '%{http_code}'"
+    assert workstation.shell(console).out == "401"
+
     load = manual.example(setup, "sh check") + manual.example(setup, "sh load", {"1000000": 2000})
     manual.assert_shows(setup, "load", workstation.shell(load + "corelog topics --create --topic orders --partitions 3").out)
     assert "orders" in workstation.shell("cd /; corelog top -d 0.1; corelog balancer status; corelog topics --list").out

@@ -176,6 +176,10 @@ fn add_admin_listener(text: &mut PropertiesText, cluster: &Cluster, node: &Node)
         text.set("corelog.admin.ssl.enable", true);
         text.set("corelog.admin.token", token);
         text.set("corelog.admin.health.public", true);
+        // Users log in with their SCRAM password, which a separate controller cannot check.
+        if node.is_broker() {
+            text.set("corelog.console.enable", true);
+        }
     }
 }
 

@@ -7,6 +7,7 @@ mod assets;
 mod caller;
 mod error;
 mod gate;
+mod group_history;
 mod head;
 mod history;
 mod login;
@@ -66,6 +67,7 @@ pub(super) struct Console {
     serves_registry: bool,
     sessions: RefCell<sessions::Sessions>,
     history: RefCell<history::History>,
+    group_histories: RefCell<group_history::GroupHistories>,
     /// One login at a time, so that the delay after a failure limits guessing.
     logging_in: Lock,
     /// One read of records at a time bounds their memory.
@@ -107,6 +109,7 @@ impl Console {
             serves_registry: RegistryConfig::of(&node.settings).listener.is_some(),
             sessions: RefCell::default(),
             history: RefCell::default(),
+            group_histories: RefCell::default(),
             logging_in: Lock::default(),
             reading: Lock::default(),
             service: Service::new(&admin.node, caller::LISTENER, caller::CLIENT_ID),

@@ -7,7 +7,7 @@ import { button, currentPage, field, fill, form, h, link, notice, parameters, pa
 import { acls, quotas, users } from './access.js';
 import { balancer, disks, quorum, reassignments } from './cluster.js';
 import { brokerConfig } from './configs.js';
-import { group, groupConfig, groups, topicGroups } from './groups.js';
+import { group, groupConfig, groups, topicGroups, transactions } from './groups.js';
 import { mqttClients } from './mqtt.js';
 import { overview } from './overview.js';
 import { records } from './records.js';
@@ -33,6 +33,7 @@ const PAGES = new Map([
   ['users', [users, 'acls']],
   ['quotas', [quotas, 'acls']],
   ['groups', [groups, 'groups']],
+  ['transactions', [transactions, 'groups']],
   ['group', [group, 'groups']],
   ['group-config', [groupConfig, 'groups']],
   ['mqtt', [mqttClients, 'mqtt']],

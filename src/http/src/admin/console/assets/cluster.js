@@ -7,7 +7,7 @@ import { usage, usedPercent, warning } from './overview.js';
 import { Table } from './table.js';
 
 const CLUSTER_TABS = { disks: 'Disks', quorum: 'Quorum', reassignments: 'Reassignments', balancer: 'Balancer' };
-const DISK_TONES = { Online: 'good', Cordoned: 'warn', Offline: 'bad' };
+const DISK_TONES = { Online: 'good', Cordoned: 'warn', 'Low on space': 'warn', Full: 'bad', Offline: 'bad' };
 
 const clusterPage = (page) =>
   ({ title: CLUSTER_TABS[page], heading: [h('div.bar', h('h1', 'Cluster')), h('nav', { 'aria-label': 'Cluster' }, tabs(CLUSTER_TABS, page))] });

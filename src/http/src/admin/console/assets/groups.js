@@ -1,10 +1,12 @@
 // Groups, their lag and their members.
 
 import { get } from './api.js';
+import { chart } from './chart.js';
 import { configs } from './configs.js';
 import { badge, button, h, link, notice, parameters, patch, refresh, tabs, tiles } from './dom.js';
-import { big, count, visible } from './format.js';
+import { big, count, duration, short, visible } from './format.js';
 import { deleteGroup, resetOffsets } from './group_changes.js';
+import { warning } from './overview.js';
 import { Table } from './table.js';
 import { topicHeading } from './topics.js';
 
@@ -46,9 +48,26 @@ function groupList(topic, empty) {
   };
 }
 
+const groupsHeading = (page) =>
+  [h('div.bar', h('h1', 'Groups')), h('nav', { 'aria-label': 'Groups' }, tabs({ groups: 'All groups', transactions: 'Open transactions' }, page))];
+
+export function transactions() {
+  const table = new Table({ name: 'transactions', sort: '-age_ms', empty: 'No transaction is open.', search: (row) => row.id, onsearch: refresh, columns: [
+    ['id', 'Transactional id', 'text', visible],
+    ['producer', 'Producer id', 'number.wide'],
+    ['state', 'State', 'wide'],
+    ['topics', 'Topics', 'text', topicLinks],
+    ['coordinator', 'Coordinator', 'number.wide'],
+    ['age_ms', 'Open for', 'number', (ms) => (ms == null ? '–' : duration(ms))],
+    ['timeout_ms', 'Timeout', 'number.wide', duration],
+  ] });
+  const load = () => get('transactions', { q: parameters().q });
+  return { title: 'Open transactions', heading: groupsHeading('transactions'), body: table.node, load, show: (data) => table.show(data.transactions) };
+}
+
 export const groups = () => ({
   title: 'Groups',
-  heading: h('div.bar', h('h1', 'Groups')),
+  heading: groupsHeading('groups'),
   ...groupList(null, 'No groups to show. A group appears when a consumer joins it or commits an offset.'),
 });
 
@@ -62,7 +81,7 @@ const heading = (user, name, page) => [
 ];
 
 export function group(user, { name = '' }) {
-  const top = h('div');
+  const [top, lagChart] = [h('div'), chart('Lag while this page is open', short, { lag: '' })];
   const offsets = new Table({ name: 'offsets', sort: '-lag', empty: 'No committed offsets or assigned partitions to show.', columns: [
     ['topic', 'Topic', 'text', topicLink],
     ['partition', 'Partition', 'number'],
@@ -81,13 +100,18 @@ export function group(user, { name = '' }) {
   return {
     title: label(name),
     heading: heading(user, name, 'group'),
-    body: [top, offsets.node, h('h2', 'Members'), members.node],
+    body: [top, offsets.node, h('h2', 'Members'), members.node, h('h2', 'History'), lagChart.node],
     load: () => get('group', { name }),
     show(data) {
       const { state, lag, type, coordinator } = data.group;
       const uncommitted = data.offsets.filter((row) => row.offset == null && row.end !== '0').length;
-      patch(top, tiles(['State', state, tone(state)], ['Lag', totalLag(big(lag), data.group)], ['Members', count(data.members?.length)], ['Type', type],
-        ['Coordinator', `Broker ${coordinator}`]),
+      const { findings, lag_ms: lagMs, has_only_markers: hasOnlyMarkers, history } = data.diagnosis;
+      lagChart.show(history, Math.min(Math.max(history.time.at(-1) - history.time[0], 300_000), 3_600_000));
+      patch(top, findings.map((finding) => warning({ ...finding, message: visible(finding.message) })),
+        hasOnlyMarkers && notice('The lag consists only of transaction markers. The group has read all records.', 'muted'),
+        tiles(['State', state, findings.length ? 'warn' : tone(state)], ['Lag', totalLag(big(lag), data.group)],
+          lagMs != null && ['Oldest unread record', duration(lagMs)], ['Members', count(data.members?.length)], ['Type', type],
+          ['Coordinator', `Broker ${coordinator}`]),
       uncommitted > 0 && notice(`Records may be waiting in ${count(uncommitted)} of ${count(data.offsets.length)} partitions, where no offset is committed.`));
       const owners = new Map(data.members?.flatMap(({ client, host, assignment, partitions: inputs }) =>
         (inputs ?? assignment).flatMap(([topic, partitions]) => partitions.map((index) => [`${topic}-${index}`, `${visible(client)} on ${host}`]))));

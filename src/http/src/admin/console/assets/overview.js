@@ -37,7 +37,7 @@ function summary(data, user) {
   const { node, brokers, offline, under_replicated: underReplicated } = data;
   const active = brokers.filter((broker) => broker.state === 'Active').length;
   let state = node && badge('Healthy', 'good');
-  if (node?.health.warnings.length) state = badge('Needs attention', 'warn');
+  if (node?.health.warnings.length || data.broker_problems.length) state = badge('Needs attention', 'warn');
   if (underReplicated || active < brokers.length || node?.health.status === 'degraded') state = badge('Degraded', 'warn');
   if (offline) state = badge('Partitions offline', 'bad');
   if (node?.health.status === 'unavailable') state = badge('Unavailable', 'bad');
@@ -48,6 +48,8 @@ function summary(data, user) {
     h('div.bar', h('h1', 'Overview'), state, h('span.muted', `Cluster ${data.cluster_id}`, about)),
     node && problems(node).map((text) => notice(text, 'bad')),
     node && shortages(node, user),
+    data.broker_problems.map(({ message, is_unknown: isUnknown }) =>
+      notice([message, ' ', isUnknown ? 'Its state is unknown.' : link('See the disks.', 'disks')])),
     node?.health.warnings.map(warning),
     tiles(
       ['Active brokers', `${active} of ${brokers.length}`, active < brokers.length && 'warn'],
@@ -132,7 +134,8 @@ export function overview(user) {
     load: () => get('overview'),
     show(data) {
       patch(top, summary(data, user));
-      brokers.show(data.brokers);
+      const isUnknown = ({ id }) => data.broker_problems.some((it) => it.broker === id && it.is_unknown);
+      brokers.show(data.brokers.map((broker) => (isUnknown(broker) ? { ...broker, state: 'Unknown' } : broker)));
       activity.hidden = storage.hidden = cores.hidden = !data.node;
       quorum.hidden = data.node?.health.voters === undefined;
       if (!data.node) return;

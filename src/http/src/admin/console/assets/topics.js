@@ -3,7 +3,7 @@
 import { get } from './api.js';
 import { configs } from './configs.js';
 import { badge, button, fill, h, link, parameters, patch, tabs, tiles, toggle } from './dom.js';
-import { big, byteRate, bytes, count, short } from './format.js';
+import { big, byteRate, bytes, count, duration, short } from './format.js';
 import { produce } from './produce.js';
 import { Table } from './table.js';
 import { addPartitions, createTopic, deleteRecords, deleteTopic, reassign } from './topic_changes.js';
@@ -50,6 +50,11 @@ function replication(offline, underReplicated) {
   return underReplicated ? badge('Under-replicated', 'warn') : null;
 }
 
+function retention(ms, { retention_bytes: size }) {
+  if (ms == null) return '–';
+  return [ms >= 0 && duration(ms), size >= 0 && bytes(size)].filter(Boolean).join(' or ') || 'Unlimited';
+}
+
 export function topics(user) {
   const withRates = rateMeter();
   let rows = [];
@@ -63,6 +68,8 @@ export function topics(user) {
     ['name', 'Topic', 'text', (name, row) => [link(name, 'topic', { name }), replication(row.offline, row.under_replicated)]],
     ['partitions', 'Partitions', 'number.wide', count],
     ['replicas', 'Replicas', 'number.wide'],
+    ['policy', 'Policy', 'wide'],
+    ['retention_ms', 'Retention', 'number.wide', retention],
     ['records', 'Records', 'number.wide', dimmed(count)],
     ['size', 'Size', 'number', dimmed(bytes)],
     ['rate', 'Records/s', 'number', dimmed(short)],

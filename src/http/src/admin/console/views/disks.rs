@@ -7,11 +7,15 @@ use corelog_cluster::health::disk_space::{Remedies, Shortage, TopicUsage};
 use corelog_protocol::ApiKey;
 use corelog_protocol::messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use corelog_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use corelog_ring::fs;
+use corelog_ring::{fs, runtime};
 use corelog_security::acl::Operation;
 use corelog_server::local::Permissions;
+use futures_lite::future::or;
 use serde_json::{Value, json};
 use std::path::Path;
+use std::time::Duration;
+
+const OVERVIEW_TIMEOUT: Duration = Duration::from_millis(800);
 
 pub(super) async fn list(caller: &Caller<'_>) -> Result<Value> {
     caller.require_cluster(ApiKey::DescribeLogDirs, Operation::Describe)?;
@@ -29,6 +33,7 @@ pub(super) async fn list(caller: &Caller<'_>) -> Result<Value> {
             let by_space = || Shortage::of_space(disk["free"].as_u64()?, disk["total"].as_u64()?);
             if let Some(shortage) = own.map(|(shortage, _)| *shortage).or_else(by_space) {
                 let remedies = Remedies { image: permissions.image(), config: &config, broker };
+                disk["state"] = if shortage == Shortage::Full { "Full" } else { "Low on space" }.into();
                 disk["shortage"] = shortage.describe().into();
                 disk["advice"] = advice(&remedies, &permissions, dir).into();
             }
@@ -44,6 +49,28 @@ pub(super) async fn list(caller: &Caller<'_>) -> Result<Value> {
         json!({ "disks": disks, "warnings": warnings })
     };
     Ok(caller.compute(render).await)
+}
+
+/// What is wrong with the disks of the other brokers that are not fenced. Those that do not answer in time are unknown.
+pub(super) async fn problems_of_others(caller: &Caller<'_>) -> Vec<Value> {
+    let others = caller.image.live_brokers().map(|broker| broker.id).filter(|id| *id != caller.node_id());
+    let examine = async |broker: BrokerId| {
+        let timeout = async {
+            runtime::sleep(OVERVIEW_TIMEOUT).await;
+            Err(Error::unavailable(format!("Broker {} did not respond in time.", broker.0)))
+        };
+        let dirs = match or(log_dirs(caller, broker, Some(Vec::new())), timeout).await {
+            Ok(dirs) => dirs,
+            Err(error) => return vec![json!({ "broker": broker.0, "is_unknown": true, "message": error.message })],
+        };
+        Vec::from_iter(dirs.iter().filter_map(|dir| {
+            let by_space = || Shortage::of_space(dir.usable_bytes.try_into().ok()?, dir.total_bytes.try_into().ok()?);
+            let state = if dir.error_code != 0 { "is offline".into() } else { by_space()?.describe() };
+            let message = format!("The log directory {} of broker {} {state}.", dir.log_dir, broker.0);
+            Some(json!({ "broker": broker.0, "is_unknown": false, "message": message }))
+        }))
+    };
+    join_all(others.map(|broker| Box::pin(examine(broker))).collect()).await.concat()
 }
 
 /// With the logs of `topics`, or of all. The user may describe the cluster.

@@ -1,6 +1,7 @@
 //! Groups of every type and their lag, from their coordinators.
 
 use super::changes::outcome;
+use super::diagnosis::diagnose;
 use super::form::Form;
 use super::lag::{Progress, Total};
 use super::members::{self, Member};
@@ -42,6 +43,12 @@ pub(super) struct Position {
     pub topic: Arc<TopicImage>,
     pub partition: i32,
     pub progress: Progress,
+}
+
+impl Position {
+    pub fn name(&self) -> String {
+        format!("{}-{}", self.topic.name, self.partition)
+    }
 }
 
 impl Group {
@@ -124,6 +131,8 @@ pub(super) async fn describe(caller: &Caller<'_>, id: &str) -> Result<Value> {
     }
     let mut survey = Survey::take(caller, topics_of(std::slice::from_ref(&group)), Detail::EndOffsets).await;
     let members = members.map_err(|error| survey.warnings.insert(error.message)).ok();
+    let lag = total_lag(&group, &survey).1.and_then(|lag| lag.try_into().ok());
+    let diagnosis = diagnose(caller, &group, members.as_deref(), &survey, lag).await;
     let render = move || {
         let members = members.map(|all| Value::from_iter(all.iter().map(Member::view)));
         let offsets = group.offsets.iter().flatten().map(|Position { topic, partition, progress }| {
@@ -137,7 +146,7 @@ pub(super) async fn describe(caller: &Caller<'_>, id: &str) -> Result<Value> {
             })
         });
         let (offsets, group) = (Value::from_iter(offsets), summary(&group, &survey));
-        json!({ "group": group, "offsets": offsets, "members": members, "warnings": survey.warnings })
+        json!({ "group": group, "offsets": offsets, "members": members, "diagnosis": diagnosis, "warnings": survey.warnings })
     };
     Ok(caller.console.compute(render).await)
 }
@@ -263,18 +272,25 @@ fn topics_of(groups: &[Group]) -> Vec<Arc<TopicImage>> {
     BTreeMap::from_iter(offsets.map(|it| (&it.topic.name, &it.topic))).into_values().cloned().collect()
 }
 
-fn summary(group: &Group, survey: &Survey) -> Value {
+/// With the sum, if it is complete.
+fn total_lag(group: &Group, survey: &Survey) -> (Total, Option<i128>) {
     let positions = group.offsets.as_deref().unwrap_or_default();
     let total = Total::of(positions.iter().map(|it| (it.progress, survey.get(it.topic.id, it.partition).end)));
     // A sum without some of the partitions would look like progress.
     let is_known = group.has_assignments && !positions.is_empty() && total.unknown_partitions == 0;
+    let sum = is_known.then_some(total.known);
+    (total, sum)
+}
+
+fn summary(group: &Group, survey: &Survey) -> Value {
+    let (total, lag) = total_lag(group, survey);
     json!({
         "name": *group.listed.group_id,
         "type": group.listed.group_type.to_lowercase(),
         "state": *group.listed.group_state,
         "coordinator": group.coordinator.0,
         "topics": BTreeSet::from_iter(group.offsets.iter().flatten().map(|it| &*it.topic.name)),
-        "lag": exact(is_known.then_some(total.known)),
+        "lag": exact(lag),
         "lag_min": total.known.to_string(),
         "unknown_partitions": total.unknown_partitions,
     })

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 const ACTION: &str = "describe the group's members";
 
 pub(super) struct Member {
-    id: Str,
-    client: Str,
+    pub id: Str,
+    pub client: Str,
     host: Str,
     /// By topic.
     pub partitions: Assignment,
@@ -28,6 +28,10 @@ pub(super) struct Member {
 type Assignment = Vec<(String, Vec<i32>)>;
 
 impl Member {
+    pub fn client_and_host(&self) -> String {
+        format!("{} on {}", self.client, self.host.trim_start_matches('/'))
+    }
+
     pub fn view(&self) -> Value {
         json!({
             "id": *self.id,

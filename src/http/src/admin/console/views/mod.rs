@@ -4,6 +4,7 @@ mod acls;
 mod balancer;
 mod changes;
 mod configs;
+mod diagnosis;
 mod disks;
 mod form;
 mod groups;
@@ -23,6 +24,7 @@ mod schemas;
 mod search;
 mod topic_changes;
 mod topics;
+mod transactions;
 mod users;
 
 use super::{Caller, Content, Error, Head, Result};
@@ -50,6 +52,7 @@ pub(super) async fn route(caller: &Caller<'_>, endpoint: &str, head: &Head, body
         "columns" => json!({ "columns": records::columns(head)?.titles() }),
         "search" => search::advance(caller, head).await?,
         "groups" => groups::list(caller, filter()?, head.optional("topic")?).await?,
+        "transactions" => transactions::list(caller, filter()?).await,
         "reset-preview" => offset_reset::preview(caller, head).await?,
         "subjects" => schemas::list(caller, head).await?,
         "subject" => schemas::describe(caller, head).await?,

@@ -1,6 +1,6 @@
 //! The state of the cluster and of this node.
 
-use super::Caller;
+use super::{Caller, disks};
 use crate::admin::{health, stalls_json};
 use corelog_base::BrokerId;
 use corelog_metadata::MetadataImage;
@@ -19,11 +19,14 @@ pub(super) async fn describe(caller: &Caller<'_>) -> Value {
         false => None,
     };
     let shortages = if node.is_some() { caller.node.monitor().disk_shortages().await } else { Vec::new() };
+    let asks_others = node.is_some() && !caller.node.is_controller();
+    let other_disks = if asks_others { disks::problems_of_others(caller).await } else { Vec::new() };
     let now = caller.node.now();
     let uptime_ms = now.ms_since(admin.started);
     let render = move || {
         let mut view = cluster(&image, &permissions, node.is_some());
         view["cluster_id"] = json!(*shared.identity.cluster_id);
+        view["broker_problems"] = other_disks.into();
         if let Some((health, history)) = node {
             let dirs = shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed()).map(|dir| {
                 let (free, total) = fs::free_and_total_bytes(dir.path()).ok().unzip();

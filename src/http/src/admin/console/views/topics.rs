@@ -3,9 +3,10 @@
 use super::{Caller, Result, exact, own_topics};
 use crate::admin::console::partitions::{Detail, PartitionState, Survey};
 use corelog_base::BrokerId;
+use corelog_config::topic::resolve;
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::ApiKey;
-use corelog_security::acl::Operation;
+use corelog_security::acl::{Operation, ResourceType};
 use serde_json::{Value, json};
 
 pub(super) async fn list(caller: &Caller<'_>) -> Value {
@@ -13,9 +14,21 @@ pub(super) async fn list(caller: &Caller<'_>) -> Value {
     let topics = caller.console.compute(move || permissions.topics().cloned().collect()).await;
     let survey = Survey::take(caller, topics, Detail::All).await;
     let (permissions, at) = (caller.permissions.clone(), caller.node.now().wall.0);
+    let live = caller.node.live();
     let render = move || {
+        let with_retention = |topic: &TopicImage| {
+            let mut row = summary(topic, &survey);
+            if permissions.allow(Operation::DescribeConfigs, ResourceType::Topic, &topic.name) {
+                let config = resolve(permissions.image().topic_overrides(&topic.name), &live.topic_defaults);
+                let policies = [config.cleanup_compact.then_some("compact"), config.cleanup_delete.then_some("delete")];
+                row["policy"] = Vec::from_iter(policies.into_iter().flatten()).join(", ").into();
+                row["retention_ms"] = config.cleanup_delete.then_some(config.retention_ms).into();
+                row["retention_bytes"] = config.cleanup_delete.then_some(config.retention_bytes).into();
+            }
+            row
+        };
         let mut view = json!({ "at": at, "warnings": survey.warnings });
-        view["topics"] = permissions.topics().map(|topic| summary(topic, &survey)).collect();
+        view["topics"] = permissions.topics().map(|topic| with_retention(topic)).collect();
         view
     };
     caller.console.compute(render).await

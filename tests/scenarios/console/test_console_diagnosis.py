@@ -1,0 +1,116 @@
+"""Why a group stands still, and what is wrong on other brokers (docs/operate/CONSOLE.md)."""
+
+import signal
+import time
+
+import pytest
+from confluent_kafka import Consumer, Producer
+from harness.cluster import CORELOG
+from harness.console import Console, ask, commit, create_topics, produce
+from harness.observe import ADMIN, eventually
+
+pytestmark = [pytest.mark.corelog, pytest.mark.timeout(300)]
+
+
+@pytest.fixture(scope="module")
+def node(_module_brokers):
+    sizes = {"offsets_topic_num_partitions": 1, "transaction_state_log_num_partitions": 1}
+    return _module_brokers(group_initial_rebalance_delay_ms=0, log_initial_task_delay_ms=3_600_000, **sizes, **ADMIN).start()
+
+
+def diagnosis(node, group):
+    return Console(node)("group", name=group)["diagnosis"]
+
+
+def findings(node, group):
+    return {it["problem"]: it["message"] for it in diagnosis(node, group)["findings"]}
+
+
+def member(node, group, topic, **more):
+    """A consumer that has its partition."""
+    settings = {"bootstrap.servers": node.address, "group.id": group, "client.id": f"{group}-client", "enable.auto.commit": False}
+    consumer = Consumer(settings | {"auto.offset.reset": "earliest"} | more)
+    consumer.subscribe([topic])
+    eventually(lambda: consumer.poll(0.1) and False or consumer.assignment(), "an assignment")
+    return consumer
+
+
+def write(node, topic, count=1):
+    produce(node, topic, [b"record"] * count, time=int(time.time() * 1000) - 1000 * count)
+
+
+def test_an_absent_group_and_its_records_at_risk(node):
+    create_topics(node, "expiring", retention_ms=1_000_000)
+    produce(node, "expiring", [b"old"], time=int(time.time() - 950) * 1000)
+    commit([node], "absent", expiring=0)
+    assert set(findings(node, "absent")) == {"no_members", "retention"} and 950_000 <= diagnosis(node, "absent")["lag_ms"]
+    [row] = [it for it in Console(node)("topics")["topics"] if it["name"] == "expiring"]
+    assert (row["policy"], row["retention_ms"]) == ("delete", 1_000_000)
+    ask(node, 21, 2, Topics=[{"Name": "expiring", "Partitions": [{"PartitionIndex": 0, "Offset": 1}]}], TimeoutMs=30000)
+    assert "1 offset(s) of expiring-0" in findings(node, "absent")["records_deleted"]
+
+
+def test_a_member_that_does_not_commit_and_a_quota_are_named_and_a_healthy_group_gets_nothing(node):
+    create_topics(node, "jobs")
+    write(node, "jobs", 3)
+    quota = {"Entity": [{"EntityType": "client-id", "EntityName": "slow-client"}], "Ops": [{"Key": "consumer_byte_rate", "Value": 1e4}]}
+    assert ask(node, 49, 1, Entries=[quota])["Entries"][0]["ErrorCode"] == 0
+    consumers = {group: member(node, group, "jobs") for group in ("stuck", "slow", "healthy")}
+    consumers["stuck"].commit(eventually(lambda: consumers["stuck"].poll(1), "a record"), asynchronous=False)
+
+    def are_named():
+        write(node, "jobs", 3)
+        for group, count in ("healthy", 100), ("slow", 1):
+            for message in consumers[group].consume(count, 0.3)[-1:]:
+                consumers[group].commit(message, asynchronous=False)
+        assert findings(node, "healthy") == {}
+        return (found := [findings(node, "stuck"), findings(node, "slow")]) and all(found) and found
+
+    stuck, slow = eventually(are_named, "both causes", 120)
+    assert stuck["no_commits"].startswith("stuck-client on 127.0.0.1 has committed nothing in jobs-0")
+    assert "slow-client read 10000 bytes" in slow["quota"] and len(diagnosis(node, "slow")["history"]["lag"]) > 3
+    [consumer.close() for consumer in consumers.values()]
+
+
+def test_a_client_that_keeps_joining_is_named(node):
+    create_topics(node, "crashes")
+    commit([node], "crashing", crashes=0)
+    for rejoins in range(4):
+        consumer = member(node, "crashing", "crashes")
+        assert ("rebalances" in findings(node, "crashing")) == (rejoins == 3)
+        consumer.close()
+    assert "crashing-client on 127.0.0.1 has joined again 3 times" in findings(node, "crashing")["rebalances"]
+
+
+def test_an_open_transaction_and_then_its_marker(node, page, tmp_path):
+    create_topics(node, "payments")
+    commit([node], "ledger", payments=0)
+    producer = Producer({"bootstrap.servers": node.address, "transactional.id": "<checkout>", "transaction.timeout.ms": 600_000})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce("payments", b"open", timestamp=int(time.time() - 60) * 1000)
+    assert producer.flush(60) == 0
+    consumer = member(node, "ledger", "payments")
+    page.open(Console(node).url("group", name="ledger")).sees("Stable", "wait in payments-0", "transactional id <checkout>", "Oldest unread record")
+    page.screenshot(tmp_path / "group.png")
+    page.open(Console(node).url("groups")).activate("Open transactions").sees("<checkout>", "Ongoing", "payments", within="tbody tr")
+    page.screenshot(tmp_path / "transactions.png")
+    producer.commit_transaction(60)
+    consumer.commit(eventually(lambda: consumer.poll(1), "the record"), asynchronous=False)
+    page.sees("No transaction is open").open(Console(node).url("group", name="ledger")).sees("only of transaction markers")
+    assert findings(node, "ledger") == {}
+    consumer.close()
+    page.open("about:blank")
+
+
+def test_a_silent_broker_is_unknown_and_its_partition_is_named_once_it_is_fenced(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], offsets_topic_replication_factor=1, **ADMIN).start()
+    cluster.create_topic("__consumer_offsets", [[1]], **{"cleanup.policy": "compact"})
+    cluster.create_topic("t", [[2]])
+    commit(cluster.brokers, "g", t=0)
+    console = Console(cluster[1])
+    eventually(lambda: not any(it["is_unknown"] for it in console("overview")["broker_problems"]), "an answer of broker 2")
+    cluster[2].process.send_signal(signal.SIGSTOP)
+    assert [(it["broker"], it["is_unknown"]) for it in console("overview")["broker_problems"]] == [(2, True)]
+    cluster[2].kill()
+    eventually(lambda: "no_leader" in findings(cluster[1], "g"), "the partition without a leader", 60)
