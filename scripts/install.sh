@@ -182,6 +182,7 @@ install_all() {
 }
 
 uninstall_all() {
+  if [ -e "$root/etc/corelog/takeover/state.json" ]; then echo "corelog has taken over Kafka's service. Run corelog hand-back first, or delete /etc/corelog/takeover to run neither." >&2; exit 1; fi
   if has_systemd; then does "${systemctl[@]}" disable --now corelog || true; fi
   if [ -n "$tune" ] && [ -x "$root$share/scripts/tune.sh" ]; then
     TUNE_ROOT=$root "$root$share/scripts/tune.sh" revert ${dry:+--dry-run} | tail -1

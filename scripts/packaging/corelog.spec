@@ -29,6 +29,7 @@ if [ "$1" -gt 1 ]; then %{scripts}/set-up-service.sh rpm upgrade; else %{scripts
 
 %preun
 [ "$1" -eq 0 ] || exit 0
+if [ -e /etc/corelog/takeover/state.json ]; then echo "corelog has taken over Kafka's service. Run corelog hand-back first, or delete /etc/corelog/takeover to run neither." >&2; exit 1; fi
 if [ -d /run/systemd/system ]; then systemctl stop corelog.service || true; fi
 systemctl --quiet disable corelog.service 2>/dev/null || true
 %{scripts}/link-tools.sh remove

@@ -112,6 +112,7 @@ def test_a_single_node_is_taken_over_and_handed_back_although_both_commands_are_
     hand_back = manual.example(PAGE, "sh back").strip() + " --accept-outage"
     machine("kafka-configs $server --alter --topic t --add-config confluent.key.subject.name.strategy=io.confluent.kafka.serializers.subject.TopicNameStrategy")
     machine("ln /usr/local/kafka/*/t-0/*0.log /usr/local/kafka/backup")
+    assert "hand-back first" in machine.refusal("/checkout/scripts/install.sh --prefix /usr/local --uninstall")
     refusal = machine.refusal(hand_back)
     assert "Delete that key from topic t" in refusal and "hard-linked" in refusal and machine(ONE_RUNS) == CORELOG
     machine("rm /usr/local/kafka/backup; kafka-configs $server --alter --topic t --delete-config confluent.key.subject.name.strategy")
@@ -154,7 +155,6 @@ def test_a_node_of_a_secured_cluster_goes_there_and_back_under_load(machine):
     machine("systemctl start kafka3; corelog node may-stop 1 --timeout 100")
     taken = machine("corelog takeover --service kafka1")
     assert "The cluster can spare the node" in taken and "No offset went back" in taken
-    print(taken)
     admin = "--bootstrap-server localhost:9192 --command-config /home/kafka/cluster/admin.properties"
     assert "No offset went back" in machine(f"corelog hand-back {admin}")
     machine("kill $(</root/producer); while kill -0 $(</root/producer); do sleep 0.1; done")

@@ -35,7 +35,12 @@ fn a_command_names_the_profile_that_it_takes_and_flags_win() {
     fs::write(home.path().join("other"), "bootstrap.servers=127.0.0.1:2").unwrap();
     assert!(run("topics --list --command-config other").starts_with("--bootstrap-server must be specified"));
     assert!(run("schemas list").starts_with("Profile prod has no schema.registry.url"));
-    assert!(run("top").starts_with("Profile prod has no corelog.admin.servers"));
+    assert!(run("node may-stop 1 --profile prod --command-config other").starts_with("Both --profile prod"));
+    assert!(run("streams-application-reset --application-id a --command-config other").contains("must be specified"));
+    fs::write(home.path().join("client.properties"), "acks=saved").unwrap();
+    assert!(run("console-producer --topic t").contains("saved"));
+    assert!(run("avro-console-consumer --topic t").contains("schema.registry.url is empty"));
+    assert!(run("top --profile prod").starts_with("Profile prod has no corelog.admin.servers"));
 }
 
 #[test]

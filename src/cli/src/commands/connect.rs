@@ -111,23 +111,23 @@ impl Connect {
     /// The profile cannot be read.
     pub fn with_profile(&self, properties: &Properties) -> Result<Option<Properties>, ToolError> {
         if self.bootstrap_server.is_some() || self.zookeeper.is_some() {
-            return Ok(None);
+            return profile::refuse_flag(self.profile.as_deref(), BOOTSTRAP_SERVERS).map(|()| None);
         }
         profile::merge(self.profile.as_deref(), BOOTSTRAP_SERVERS, properties)
     }
 
-    /// The properties of a tool's schema registry. It is the profile's only if the brokers are too.
+    /// The properties of `file` over those of the profile, for a tool that reads keys of its own from them.
     ///
     /// # Errors
-    /// The profile cannot be read.
-    pub fn registry_properties(&self, given: &Properties) -> Result<Properties, ToolError> {
-        let is_taken = self.bootstrap_server.is_none() && !given.contains_key(URL_KEY);
-        let found = if is_taken { profile::find(self.profile.as_deref())? } else { None };
-        let mut properties = found.map(|it| it.properties).unwrap_or_default();
-        properties
-            .retain(|key, _| ["schema.registry.", "basic.auth.", "bearer.auth."].iter().any(|it| key.starts_with(it)));
-        properties.extend(given.clone());
-        Ok(properties)
+    /// A file that cannot be read.
+    pub fn client_properties(&self, file: Option<&Path>) -> Result<Properties, ToolError> {
+        let given = file.map_or(Ok(BTreeMap::new()), load)?;
+        let Some(mut merged) = self.with_profile(&given)? else { return Ok(given) };
+        // Nobody should join an application's group unawares.
+        merged.retain(|key, _| key != BOOTSTRAP_SERVERS && (key != "group.id" || given.contains_key(key)));
+        // The default registry is this machine's, which may be of another cluster.
+        merged.entry(URL_KEY.to_owned()).or_default();
+        Ok(merged)
     }
 
     /// These arguments, with `servers` where `--bootstrap-server` is not given.

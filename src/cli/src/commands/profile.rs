@@ -86,7 +86,7 @@ pub fn find(flag: Option<&str>) -> Result<Option<Profile>, ToolError> {
 pub fn merge(flag: Option<&str>, key: &str, given: &Properties) -> Result<Option<Properties>, ToolError> {
     // A login must not go to another cluster than its own.
     if given.contains_key(key) {
-        return Ok(None);
+        return refuse_flag(flag, key).map(|()| None);
     }
     let Some(mut profile) = find(flag)? else { return Ok(None) };
     if !profile.properties.contains_key(key) {
@@ -98,7 +98,12 @@ pub fn merge(flag: Option<&str>, key: &str, given: &Properties) -> Result<Option
     Ok(Some(profile.properties))
 }
 
-pub fn announce(profile: &Profile, key: &str) {
+/// For a command that has got its address elsewhere.
+pub fn refuse_flag(flag: Option<&str>, key: &str) -> Result<(), ToolError> {
+    flag.map_or(Ok(()), |name| Err(ToolError::Usage(format!("Both --profile {name} and another argument give {key}."))))
+}
+
+fn announce(profile: &Profile, key: &str) {
     static ANNOUNCED: Once = Once::new();
     let address = without_password(profile.get(key).unwrap_or_default());
     ANNOUNCED.call_once(|| _ = writeln!(io::stderr(), "Using profile {}: {address}", profile.name));

@@ -140,6 +140,11 @@ fn check_unit(unit: &Unit) -> Result<(), String> {
             dependents.trim()
         ));
     }
+    if let Some(other) = unit.get("WantedBy").split(' ').find(|other| other.ends_with(".service")) {
+        return Err(format!(
+            "A start of {other} would start {name} in corelog's place. Let it use only After= for it."
+        ));
+    }
     if unit.get("DynamicUser") == "yes" {
         return Err(format!("{name} has DynamicUser=yes, so its user exists only while it runs. Give it a User=."));
     }

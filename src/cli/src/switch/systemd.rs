@@ -12,7 +12,7 @@ pub const CORELOG_UNIT: &str = "corelog.service";
 /// No command waits for a start or a stop.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const PROPERTIES: &str = "Id,LoadState,ActiveState,SubState,Job,StatusText,MainPID,ControlGroup,FragmentPath,DropInPaths,\
-    RequiredBy,BoundBy,ConsistsOf,DynamicUser,LimitNOFILE,MemoryHigh,MemoryMax,CPUQuotaPerSecUSec,CPUAffinity";
+    RequiredBy,WantedBy,BoundBy,ConsistsOf,DynamicUser,LimitNOFILE,MemoryHigh,MemoryMax,CPUQuotaPerSecUSec,CPUAffinity";
 
 pub fn systemctl(arguments: &[&str]) -> Result<String, String> {
     let words = Vec::from_iter(arguments.iter().map(OsString::from));

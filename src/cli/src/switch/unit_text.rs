@@ -20,9 +20,11 @@ pub fn drop_in(kafka: &KafkaService, program: &str, environment_file: &str) -> S
 
 /// The user, environment and limits, and the openings in the sandbox. It ends in the section `[Service]`.
 pub fn as_kafka(kafka: &KafkaService, environment_file: &str) -> String {
-    let dirs = Vec::from_iter(kafka.log_dirs.iter().map(|dir| quoted(dir)));
-    let mut lines = vec!["[Unit]".to_owned()];
-    lines.extend(dirs.iter().map(|dir| format!("RequiresMountsFor={dir}")));
+    let mut lines = vec!["[Unit]".to_owned(), "After=remote-fs.target".to_owned()];
+    // A node with several disks goes on without one.
+    if let [only] = &kafka.log_dirs[..] {
+        lines.push(format!("RequiresMountsFor={}", quoted(only)));
+    }
     lines.extend([
         "[Service]".to_owned(),
         format!("User={}", kafka.user_id),

@@ -77,7 +77,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     let id = required(arguments.application_id.as_deref(), "application-id")?;
     refuse_if(arguments.target.count() > 1, "Give only one reset target, such as --to-offset or --shift-by.")?;
     let properties = arguments.connect.properties_or("--config-file", arguments.config_file.as_deref(), streams)?;
-    let has_profile = arguments.connect.with_profile(&properties)?.is_some();
+    let has_profile = arguments.connect.with_profile(&Default::default())?.is_some();
     let connect = arguments.connect.or_servers((!has_profile).then_some("localhost:9092"));
     let mut cluster = connect.cluster_with("adminclient-1", &properties)?;
     let mut reset = Reset { arguments, id, topics: cluster.topics()?, cluster, streams };

@@ -160,7 +160,7 @@ impl Arguments {
     /// where nothing else is said.
     fn properties(&self) -> Result<BTreeMap<String, String>, ToolError> {
         let file = self.connect.command_config.as_deref().or(self.producer_config.as_deref());
-        let mut properties = file.map_or(Ok(BTreeMap::new()), load)?;
+        let mut properties = self.connect.client_properties(file)?;
         properties.extend(key_values(&self.command_property));
         properties.extend(key_values(&self.producer_property));
         let codec = self.compression_codec.as_deref().filter(|codec| !codec.is_empty());
@@ -218,8 +218,7 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     if arguments.format().is_some() || arguments.schema_registry.is_some() {
         // The registry's URL and credentials may also be among the producer's properties.
         let of_registry = properties.into_iter().filter(|(key, _)| !key.ends_with(".serializer"));
-        let of_registry = arguments.connect.registry_properties(&of_registry.chain(reading).collect())?;
-        encoder = Some(SchemaEncoder::new(topic, arguments.format(), &of_registry)?);
+        encoder = Some(SchemaEncoder::new(topic, arguments.format(), &of_registry.chain(reading).collect())?);
     }
     produce(topic, arguments.sync, RecordReader { lines, encoder }, producer(cluster, config), streams)
 }

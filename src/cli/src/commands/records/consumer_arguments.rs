@@ -99,7 +99,7 @@ impl ConsumerArguments {
     /// The consumer's properties.
     pub fn properties(&self) -> Result<BTreeMap<String, String>, ToolError> {
         let file = self.connect.command_config.as_deref().or(self.consumer_config.as_deref());
-        let mut properties = file.map_or(Ok(BTreeMap::new()), load)?;
+        let mut properties = self.connect.client_properties(file)?;
         let in_file = properties.get("group.id").cloned();
         properties.extend(key_values(&self.command_property));
         properties.extend(key_values(&self.consumer_property));
@@ -159,6 +159,6 @@ impl ConsumerArguments {
         properties.extend(key_values(&self.property));
         properties.extend(key_values(&self.formatter_property));
         properties.extend(self.schema_registry.clone().map(|url| (URL_KEY.to_owned(), url)));
-        self.connect.registry_properties(&properties)
+        Ok(properties)
     }
 }

@@ -44,10 +44,7 @@ fn hand_back(session: &mut Session<'_, '_>, arguments: &Arguments) -> Result<(),
         state.node.feature_levels.clear();
     }
     if Unit::show(&state.kafka.unit)?.activity() != Activity::Running {
-        let mut problems = session.step(&state.kafka, &state.node, Step::CheckHandBack, None)?.problems;
-        let is_installed = Unit::show(&state.kafka.unit)?.exists() || fs::exists(Path::new(&state.kafka.unit_file));
-        problems.extend((!is_installed).then(|| format!("{} is no longer installed.", state.kafka.unit)));
-        refuse_any("Nothing was changed, because Kafka cannot take the node", &problems)?;
+        check_kafka(session, &state)?;
     }
     if Unit::show(CORELOG_UNIT)?.activity() == Activity::Running {
         // A node that does not answer is a reason to go back.
@@ -62,6 +59,17 @@ fn hand_back(session: &mut Session<'_, '_>, arguments: &Arguments) -> Result<(),
         return Ok(());
     }
     return_to_kafka(session, state)
+}
+
+pub fn check_kafka(session: &mut Session<'_, '_>, state: &State) -> Result<(), Stop> {
+    let mut problems = session.step(&state.kafka, &state.node, Step::CheckHandBack, None)?.problems;
+    match Unit::show(&state.kafka.unit)?.get("LoadState") {
+        "loaded" => {}
+        // Disabling has removed its link.
+        "not-found" if fs::exists(Path::new(&state.kafka.unit_file)) => {}
+        other => problems.push(format!("systemd cannot start {}: it is {other}.", state.kafka.unit)),
+    }
+    refuse_any("Kafka cannot take the node, and was not started", &problems)
 }
 
 pub fn return_to_kafka(session: &mut Session<'_, '_>, mut state: State) -> Result<(), Stop> {

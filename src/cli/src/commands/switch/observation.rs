@@ -5,7 +5,7 @@ use crate::client::{ClientError, Cluster};
 use crate::commands::balancing::may_stop::objections_to_stop;
 use crate::commands::balancing::voters::Quorum;
 use crate::switch::state::{NodeFacts, Observation, Offsets};
-use corelog_base::TopicPartition;
+use corelog_base::{ErrorCode, TopicPartition};
 use corelog_ring::plain::pause;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,18 +26,19 @@ pub fn observe(cluster: &mut Cluster, node: &NodeFacts) -> Result<Observation, C
             node.cluster_id
         )));
     }
-    let objections = objections_to_stop(cluster, node.id)?;
     let mut in_sync = BTreeSet::new();
     for topic in cluster.topics()?.into_values() {
         let served = topic.partitions.iter().filter(|it| it.isr.contains(&node.id) && it.leader.is_some());
         in_sync.extend(served.map(|it| TopicPartition::new(&*topic.name, it.index)));
     }
-    let log_ends = by_topic(cluster.offsets_at(&in_sync, LATEST)?);
+    let log_ends = log_ends(cluster, &in_sync)?;
     let mut group_offsets = BTreeMap::new();
     for group in cluster.list_groups()?.into_iter().filter(|group| node.is_broker && group.kind != "Share") {
         let offsets = committed(cluster, &group.id)?;
         group_offsets.insert(group.id, offsets);
     }
+    // Last, because the groups can take long.
+    let objections = objections_to_stop(cluster, node.id)?;
     Ok(Observation { objections, log_ends, group_offsets })
 }
 
@@ -78,11 +79,12 @@ fn pending(
     }
     let (mut existing, mut behind) = (BTreeSet::new(), 0);
     for topic in cluster.topics()?.into_values() {
-        let Some(ends) = before.log_ends.get(&topic.name) else { continue };
-        for partition in topic.partitions.iter().filter(|it| ends.contains_key(&it.index)) {
+        let was_in_sync = |index| before.log_ends.get(&topic.name).is_some_and(|ends| ends.contains_key(index));
+        // Without an observation all of the node's replicas count.
+        for partition in topic.partitions.iter().filter(|it| before.log_ends.is_empty() || was_in_sync(&it.index)) {
             let is_back = partition.leader.is_some() && partition.isr.contains(&node.id);
             behind += usize::from(partition.replicas.contains(&node.id) && !is_back);
-            existing.insert(TopicPartition::new(&*topic.name, partition.index));
+            existing.extend(was_in_sync(&partition.index).then(|| TopicPartition::new(&*topic.name, partition.index)));
         }
     }
     if behind > 0 {
@@ -98,6 +100,7 @@ fn regressions(
     before: &Observation,
     partitions: &BTreeSet<TopicPartition>,
 ) -> Result<Vec<String>, ClientError> {
+    let ends = log_ends(cluster, partitions)?;
     let topics = cluster.topics()?;
     let lower = |what: &str, before: &Offsets, after: &Offsets| {
         let existing = before.iter().filter(|(topic, _)| topics.contains_key(*topic));
@@ -108,11 +111,21 @@ fn regressions(
             None => Some(format!("{what} {topic}-{index} was {old}, and is gone.")),
         }))
     };
-    let mut found = lower("The end of", &before.log_ends, &by_topic(cluster.offsets_at(partitions, LATEST)?));
+    let mut found = lower("The end of", &before.log_ends, &ends);
     for (group, offsets) in &before.group_offsets {
         found.extend(lower(&format!("The offset of group {group:?} in"), offsets, &committed(cluster, group)?));
     }
     Ok(found)
+}
+
+/// Leaves out the topics that have just been deleted.
+fn log_ends(cluster: &mut Cluster, partitions: &BTreeSet<TopicPartition>) -> Result<Offsets, ClientError> {
+    let listed = cluster.list_offsets(&partitions.iter().map(|at| (at.clone(), LATEST)).collect(), false)?;
+    let ends = listed.into_iter().filter_map(|(at, found)| match found {
+        Err(ClientError::Broker(ErrorCode::UnknownTopicOrPartition, _)) => None,
+        found => Some(found.map(|found| (at, found.offset))),
+    });
+    Ok(by_topic(ends.collect::<Result<Vec<_>, _>>()?))
 }
 
 fn committed(cluster: &mut Cluster, group: &str) -> Result<Offsets, ClientError> {

@@ -12,8 +12,10 @@ use crate::{config_file, takeover};
 use corelog_base::BrokerId;
 use corelog_config::Config;
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
-use corelog_log::directories::dir::lock_for_command;
+use corelog_log::directories::dir::{CLEAN_SHUTDOWN, lock_for_command};
 use corelog_log::journal;
+use corelog_log::removal::Cause;
+use corelog_log::removal::stray::StrayLog;
 use corelog_log_dirs::all_dirs;
 use corelog_metadata::{MetadataImage, ResourceType, store};
 use corelog_ring::{clock, copy, fs, probe};
@@ -175,7 +177,10 @@ fn replay_journals(config: &Config) -> Result<Vec<String>, String> {
     let mut problems = Vec::new();
     for dir in config.log_dirs.iter().filter(|dir| fs::exists(&dir.join(META_PROPERTIES))) {
         let replayed = lock_for_command(dir).and_then(|lock| journal::replay(dir, &lock));
-        if !replayed.map_err(|error| format!("{}: {error}", dir.display()))?.damaged_files.is_empty() {
+        let strays =
+            replayed.and_then(|_| StrayLog::list(dir)).map_err(|error| format!("{}: {error}", dir.display()))?;
+        // By the files, because an earlier run may have set the journal aside.
+        if strays.iter().any(|it| it.cause == Cause::Journal) && !fs::exists(&dir.join(CLEAN_SHUTDOWN)) {
             problems.push(format!(
                 "The journal in {} is damaged. Start corelog once, because Kafka would delete the records after the damage.",
                 dir.display()

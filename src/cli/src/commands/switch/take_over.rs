@@ -1,6 +1,6 @@
 //! From Kafka's service to corelog's.
 
-use super::hand_back::return_to_kafka;
+use super::hand_back::{check_kafka, return_to_kafka};
 use super::session::{POLL_INTERVAL, Session, Stop, SwitchArguments, elapsed, refuse_any};
 use super::step::Step;
 use crate::commands::{Streams, ToolError};
@@ -31,13 +31,17 @@ pub fn take_over(
                 return Err(Stop::Refused(format!("{CORELOG_UNIT} has taken over {} already.", state.kafka.unit)));
             }
             _ if unit.activity() == Activity::Running => plan(session, &unit, given)?,
-            Some(state) if state.phase == Phase::TakenOver => {
+            Some(state)
+                if state.phase == Phase::TakenOver && Unit::show(CORELOG_UNIT)?.activity() == Activity::Running =>
+            {
                 session.say(format!("{name} has been taken over already. corelog hand-back undoes that."));
                 return Ok(());
             }
             Some(state) => {
                 session.say(format!("The takeover of {name} is not finished."));
-                State { phase: Phase::TakingOver, ..state }
+                let stopped_at_ms =
+                    if state.phase == Phase::TakenOver { clock::now().wall.0 } else { state.stopped_at_ms };
+                State { phase: Phase::TakingOver, stopped_at_ms, ..state }
             }
             None if unit.exists() => {
                 return Err(Stop::Refused(format!("{name} does not run. Start it, so that its settings can be read.")));
@@ -48,7 +52,7 @@ pub fn take_over(
             session.say("Nothing was changed. Repeat the command without --check to take the node over.");
             return Ok(());
         }
-        switch(session, state)
+        switch(session, state, unit.activity() != Activity::Running)
     })
 }
 
@@ -87,7 +91,8 @@ fn environment_file() -> String {
     format!("{DIR}/environment")
 }
 
-fn switch(session: &mut Session<'_, '_>, mut state: State) -> Result<(), Stop> {
+/// With `is_resumed`, corelog may have served for a long time.
+fn switch(session: &mut Session<'_, '_>, mut state: State, is_resumed: bool) -> Result<(), Stop> {
     state.write()?;
     let kafka = &state.kafka;
     write_file(Path::new(&environment_file()), &unit_text::environment_file(kafka))?;
@@ -106,6 +111,9 @@ fn switch(session: &mut Session<'_, '_>, mut state: State) -> Result<(), Stop> {
     }
     if !session.start(CORELOG_UNIT)? {
         session.say("corelog did not start. Handing the node back.");
+        if is_resumed {
+            check_kafka(session, &state)?;
+        }
         let unit = kafka.unit.clone();
         return_to_kafka(session, state)?;
         return Err(Stop::Refused(format!("corelog did not start, and {unit} runs again. See journalctl -u corelog")));

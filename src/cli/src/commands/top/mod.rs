@@ -76,7 +76,12 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     if !arguments.admin_server.is_empty() {
         connect::set(&mut properties, ADMIN_SERVERS, arguments.admin_server.join(","));
     }
-    let properties = profile::merge(arguments.profile.as_deref(), ADMIN_SERVERS, &properties)?.unwrap_or(properties);
+    // It changes nothing, so a selected profile without admin listeners leaves the defaults.
+    if arguments.profile.is_some()
+        || (arguments.admin_server.is_empty() && profile::find(None)?.is_some_and(|it| it.get(ADMIN_SERVERS).is_some()))
+    {
+        properties = profile::merge(arguments.profile.as_deref(), ADMIN_SERVERS, &properties)?.unwrap_or(properties);
+    }
     let is_told = properties.contains_key(ADMIN_SERVERS) || arguments.command_config.is_some();
     let (mut sources, service_error) = match if is_told { Ok(None) } else { service_source(streams) } {
         Ok(Some(source)) => (vec![source], None),
