@@ -56,6 +56,17 @@ def restore(node, backup, *flags):
     return run([CORELOG, "restore", "-c", properties_file(node), backup, *flags], check=False, timeout=90)
 
 
+def recover_quorum(cluster, older_log):
+    [controller] = cluster.controllers
+    for node in reversed(cluster.nodes):
+        node.stop()
+        shutil.rmtree(node.data / "__cluster_metadata-0")
+    older_log.rename(controller.data / "__cluster_metadata-0")
+    run([CORELOG, "storage", "recover-quorum", "--config", controller.file, "--execute"])
+    cluster.properties |= {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": controller.controller_address}
+    cluster.start()
+
+
 def delete_records(topic, offset):
     partitions = [{"Name": topic.name, "Partitions": [{"PartitionIndex": 0, "Offset": offset}]}]
     assert topic.cluster.ask(21, 2, topic.leader(), Topics=partitions, TimeoutMs=30000)["Topics"][0]["Partitions"][0]["ErrorCode"] == 0
@@ -642,13 +653,7 @@ def test_a_log_whose_move_a_recovered_quorum_has_forgotten_is_reported(make_clus
     controller.start()
     cluster.reassign("t", [2])
     topic.write(10)
-    for node in reversed(cluster.nodes):
-        node.stop()
-        shutil.rmtree(node.data / "__cluster_metadata-0")
-    (tmp_path / "older").rename(controller.data / "__cluster_metadata-0")
-    run([CORELOG, "storage", "recover-quorum", "--config", controller.file, "--execute"])
-    cluster.properties |= {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": controller.controller_address}
-    cluster.start()
+    recover_quorum(cluster, tmp_path / "older")
     wait_for(lambda: '"has_missing_records": true' in json.dumps(health(cluster[2])), "the warning")
     assert health(cluster[2])["status"] == "degraded"
     assert "stray logs: 1 may have records" in run([CORELOG, "doctor", "-c", cluster[2].file], check=False).out
@@ -874,13 +879,7 @@ def test_tiering_that_a_recovered_quorum_has_forgotten_is_turned_on_again_withou
     controller.start()
     assert topic.configure(remote_storage_enable="true") == 0
     topic.write(30).wait_until_remote()
-    for node in reversed(cluster.nodes):
-        node.stop()
-        shutil.rmtree(node.data / "__cluster_metadata-0")
-    (tmp_path / "older").rename(controller.data / "__cluster_metadata-0")
-    run([CORELOG, "storage", "recover-quorum", "--config", controller.file, "--execute"])
-    cluster.properties |= {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": controller.controller_address}
-    cluster.start()
+    recover_quorum(cluster, tmp_path / "older")
     topic.wait_for_offset(LATEST, 30)
     assert topic.configure(remote_storage_enable="true") == 0
     let_retention_run(cluster, "new")
