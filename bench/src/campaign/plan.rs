@@ -60,6 +60,7 @@ pub enum Program {
     Realistic,
     Registry,
     Search,
+    Console,
     Tiering,
     TieringScale,
     /// `simulation --counts`, which lies beside corelog's binary.

@@ -27,6 +27,7 @@ impl Program {
     fn command(self, item: &Item, once: &Once, rounds: usize) -> io::Result<Command> {
         let servers = &once.servers;
         let name = match self {
+            Self::Console => "console.py",
             Self::Faults => "faults.py",
             Self::Isolation => "isolation.py",
             Self::Mqtt => "mqtt.py",

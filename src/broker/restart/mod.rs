@@ -10,7 +10,7 @@ pub use trial::try_start;
 use corelog_base::Uuid;
 use corelog_cli::backup::STAGE;
 use corelog_cli::control::{
-    ADVICE, ADVICE_TIMEOUT, READY, REMOTE_STORAGE, RESTART, RESTARTING, STALLS, STATUS, STEP_TIMEOUT,
+    ADVICE, ADVICE_TIMEOUT, DIAGNOSIS, READY, REMOTE_STORAGE, RESTART, RESTARTING, STALLS, STATUS, STEP_TIMEOUT,
 };
 use corelog_ring::process::{self, control, exec};
 use corelog_server::node::{Failure, Handle, Session};
@@ -21,6 +21,7 @@ const SESSION_VARIABLE: &str = "CORELOG_SESSION";
 
 /// More might not fit into an answer.
 const DISK_WARNINGS_MAX: usize = 6;
+const FINDINGS_BYTES_MAX: usize = 15_000;
 
 /// Answers the command from now on. `ports` are those of the listeners; `session` is what this process inherited.
 pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>) {
@@ -35,6 +36,7 @@ pub(super) fn listen(handle: &Handle, ports: Vec<u16>, session: Option<Session>)
             }
             _ if !node.is_ready() => "the broker is still starting".into(),
             ADVICE => advice(&node),
+            DIAGNOSIS => diagnosis(&node),
             STATUS => status(&node, session),
             REMOTE_STORAGE => remote_storage(&node),
             _ if request.starts_with(STAGE) => super::backup::stage(&node, &request[STAGE.len()..]),
@@ -77,6 +79,25 @@ fn advice(node: &Handle) -> String {
         "disks": disks, "tolerates_short_timeouts": tolerates_short_timeouts, "recovery_hold": hold,
         "inactive_keys": inactive_keys, "overridden_keys": overridden_keys,
         "needed_stray_logs": node.shared().stray_logs.summary(0).with_missing_records
+    })
+    .to_string()
+}
+
+/// Without the nodes' disks and counters, and with the findings that fit into an answer.
+fn diagnosis(node: &Handle) -> String {
+    let Some(diagnosis) = node.ask_service(ADVICE_TIMEOUT * 2, corelog_http::admin::diagnosis).flatten() else {
+        return "the node's first core does not respond".into();
+    };
+    let all = |key: &str| diagnosis[key].as_array().map_or(&[][..], Vec::as_slice);
+    let mut bytes = 0;
+    let findings = Vec::from_iter(all("findings").iter().take_while(|finding| {
+        bytes += finding.to_string().len();
+        bytes <= FINDINGS_BYTES_MAX
+    }));
+    serde_json::json!({
+        "findings": findings, "findings_left_out": all("findings").len() - findings.len(),
+        "nodes_ok": all("nodes").iter().filter(|it| it["state"] == "ok").count(), "node_count": all("nodes").len(),
+        "ask_again_ms": diagnosis["ask_again_ms"]
     })
     .to_string()
 }

@@ -6,7 +6,7 @@ use corelog_ring::process::control;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-pub use crate::doctor::{ADVICE, ADVICE_TIMEOUT, REMOTE_STORAGE, STALLS};
+pub use crate::doctor::{ADVICE, ADVICE_TIMEOUT, DIAGNOSIS, REMOTE_STORAGE, STALLS};
 
 /// Requests a restart in place.
 pub const RESTART: &str = "restart";

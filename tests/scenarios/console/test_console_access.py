@@ -150,6 +150,11 @@ def test_a_user_sees_and_changes_what_the_acls_allow(secured):
     alice = Console(secured).log_in(**ALICE)
     assert {topic["name"] for topic in alice("topics")["topics"]} == {"readable", "listed"}
     assert [(group["name"], group["topics"]) for group in alice("groups")["groups"]] == [("own", ["readable"])]
+    produce(secured, "readable", [b"unread"])
+    listed = eventually(lambda: (it := alice("topics"))["has_all_groups"] and it["topics"], "the groups")
+    assert {it["name"]: it["groups"] for it in listed} == {"readable": 1, "listed": 0}
+    diagnosis = eventually(lambda: "no_members" in str(it := alice("overview")["diagnosis"]) and it, "a finding")
+    assert diagnosis["nodes"] == [] and "hidden" not in str(diagnosis)
     assert alice("overview")["topics"] == 2 and "node" not in alice("overview")
     assert [alice.status("records", name=name, partition=0) for name in ("readable", "listed", "absent")] == [200, 403, 403]
     assert {alice.status(view, name="hidden", type="topic", partition=0, offset=0) for view in ("topic", "group", "record", "whole-record", "configs")} == {403}

@@ -1,13 +1,14 @@
 """Why a group stands still, and what is wrong on other brokers (docs/operate/CONSOLE.md)."""
 
-import signal
 import time
 
 import pytest
 from confluent_kafka import Consumer, Producer
+from harness import paths
 from harness.cluster import CORELOG
 from harness.console import Console, ask, commit, create_topics, produce
 from harness.observe import ADMIN, eventually
+from harness.process import run
 
 pytestmark = [pytest.mark.corelog, pytest.mark.timeout(300)]
 
@@ -46,6 +47,9 @@ def test_an_absent_group_and_its_records_at_risk(node):
     assert set(findings(node, "absent")) == {"no_members", "retention"} and 950_000 <= diagnosis(node, "absent")["lag_ms"]
     [row] = [it for it in Console(node)("topics")["topics"] if it["name"] == "expiring"]
     assert (row["policy"], row["retention_ms"]) == ("delete", 1_000_000)
+    commit([node], "present", expiring=1)
+    rows = lambda: [(it.get("groups"), it.get("lag")) for it in Console(node)("topics")["topics"] if it["name"] == "expiring"]
+    eventually(lambda: rows() == [(2, "1")], "both groups, and the larger lag")
     ask(node, 21, 2, Topics=[{"Name": "expiring", "Partitions": [{"PartitionIndex": 0, "Offset": 1}]}], TimeoutMs=30000)
     assert "1 offset(s) of expiring-0" in findings(node, "absent")["records_deleted"]
 
@@ -68,8 +72,21 @@ def test_a_member_that_does_not_commit_and_a_quota_are_named_and_a_healthy_group
 
     stuck, slow = eventually(are_named, "both causes", 120)
     assert stuck["no_commits"].startswith("stuck-client on 127.0.0.1 has committed nothing in jobs-0")
+    in_overview = lambda: {(it["group"], it["problem"]) for it in Console(node)("overview")["diagnosis"]["findings"]}
+    assert "healthy" not in str(eventually(lambda: ("stuck", "no_commits") in (found := in_overview()) and found, "the overview's finding"))
     assert "slow-client read 10000 bytes" in slow["quota"] and len(diagnosis(node, "slow")["history"]["lag"]) > 3
     [consumer.close() for consumer in consumers.values()]
+
+
+def test_doctor_looks_twice_at_a_group_that_nobody_has_watched(make_broker):
+    node = make_broker(group_initial_rebalance_delay_ms=0, offsets_topic_num_partitions=1).start()
+    create_topics(node, "jobs")
+    produce(node, "jobs", [b"poison"])
+    consumer = member(node, "red\x1b[31m", "jobs")
+    (file := node.directory / "doctor.properties").write_text(f"log.dirs={node.data}\nlisteners=PLAINTEXT://{node.address}\n")
+    report = run([paths.CORELOG, "doctor", "--config", file], check=False)
+    assert "Looking again" in report.err and "has committed nothing in jobs-0" in report.out and "\x1b" not in report.out
+    consumer.close()
 
 
 def test_a_client_that_keeps_joining_is_named(node):
@@ -109,8 +126,13 @@ def test_a_silent_broker_is_unknown_and_its_partition_is_named_once_it_is_fenced
     cluster.create_topic("t", [[2]])
     commit(cluster.brokers, "g", t=0)
     console = Console(cluster[1])
-    eventually(lambda: not any(it["is_unknown"] for it in console("overview")["broker_problems"]), "an answer of broker 2")
-    cluster[2].process.send_signal(signal.SIGSTOP)
-    assert [(it["broker"], it["is_unknown"]) for it in console("overview")["broker_problems"]] == [(2, True)]
+    states = lambda: {it["id"]: it["state"] for it in console("overview")["diagnosis"]["nodes"]}
+    eventually(lambda: len(found := states()) == 3 and "unknown" not in found.values(), "an answer of every node")
+    for node in cluster.controllers[0], cluster[2]:
+        node.freeze()
+        assert states()[node.id] == "unknown"
+        report = run([paths.CORELOG, "doctor", "-c", cluster[1].file], check=False)
+        assert report.code and f"The state of node {node.id} is unknown" in report.out
+        node.thaw()
     cluster[2].kill()
     eventually(lambda: "no_leader" in findings(cluster[1], "g"), "the partition without a leader", 60)

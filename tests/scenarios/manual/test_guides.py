@@ -1,12 +1,13 @@
 """The manual's guides, followed as they are written. test_docs.py has those that need only the README's node."""
 
+import json
 import shutil
 import sys
 
 import pytest
 import yaml
 from kafka import KafkaProducer
-from scenarios.cluster.test_cluster_setup import HOSTS, ON_THE_WORKSTATION, add_machine, follow
+from scenarios.cluster.test_cluster_setup import HOSTS, ON_A_NODE, ON_THE_WORKSTATION, add_machine
 
 from harness import manual
 from harness.jvm import java
@@ -107,10 +108,18 @@ def test_a_full_disk(make_disk, node):
 @pytest.mark.container
 def test_a_production_cluster_and_its_upgrade(network):
     setup, upgrade, workstation = "docs/start/PRODUCTION.md", "docs/operate/UPGRADING.md", network.workstation
-    workstation.install(ON_THE_WORKSTATION)
     for host in HOSTS[:3]:
         add_machine(network, host)
-    follow(network, workstation.shell(manual.example(setup, "sh create")).out)
+    # The workstation cannot enter the machines, so its ssh leaves each command for the test to run there.
+    workstation.install({"ssh": 'printf %s "$3" >"../../../$2/home/remote"', "scp": ON_THE_WORKSTATION["scp"].replace("../../", "../../../")})
+    create, install = manual.example(setup, "sh create", {"--tune ": "", "target/debian/": ""}).splitlines()
+    workstation.shell(f"touch corelog_1.deb; {create}; {install}")
+    assert workstation.shell(install).out.count("is installed already") == 3
+    for host in HOSTS[:3]:
+        network.machines[host].install({"systemctl": f'[ "$1" != is-active ] || [ -e log ] || exit 3; [ "$1" != is-active ] || exit 0; {ON_A_NODE["systemctl"]}'})
+        network.machines[host].shell("sh remote")
+    other = network.machines[HOSTS[0]].shell("mkdir node-1; echo node.id=7 >node-1/server.properties; sh remote", check=False)
+    assert other.code == 1 and "Another corelog node runs" in other.err
 
     (job,) = yaml.safe_load(manual.example(setup, "yaml"))["scrape_configs"]
     curl = f"curl -fsS --noproxy '*' --cacert {job['tls_config']['ca_file']} --oauth2-bearer $(<{job['authorization']['credentials_file']})"
@@ -126,6 +135,11 @@ def test_a_production_cluster_and_its_upgrade(network):
 
     server = network.machines[HOSTS[0]]
     assert "reachable from this machine" in server.shell("corelog doctor --config /etc/corelog/server.properties", check=False).out
+    workstation.shell("corelog topics --create --topic lonely --replication-factor 1")
+    report = json.loads(server.shell("corelog doctor --json --config /etc/corelog/server.properties", check=False).out)
+    [remedy] = [it["mend"] for it in report["findings"] if it["what"] == "partitions with one replica"]
+    assert "lonely" in server.shell(remedy).out, "it runs as printed, with the node's login"
+    workstation.shell("corelog topics --delete --topic lonely")
     assert "login_failed" not in server.shell("cat /var/lib/corelog/corelog-audit.jsonl").out
 
     def has_caught_up():

@@ -8,7 +8,7 @@ import pytest
 from harness import paths
 from harness.cluster import CORELOG, wait_for
 from harness.console import Console, create_topics, produce
-from harness.observe import ADMIN, get
+from harness.observe import ADMIN, admin_port, get
 from harness.process import run
 from harness.sasl import AUTHORIZER, PLAIN_USERS, add_listener, allow
 
@@ -43,6 +43,26 @@ def test_doctor_warns_ahead_and_its_command_frees_disks_that_a_flood_has_just_fi
     wait_for(lambda: not any(map(is_full, cluster.brokers)) and cluster.produce("quiet", [b"y"]) == 0, "writes resume", within=40)
 
 
+def test_doctor_top_and_the_console_of_one_broker_show_the_full_disk_of_another(make_disk, make_cluster, browser, tmp_path):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG], corelog_shards=1, **ADMIN)
+    cluster[2].log_dirs = [make_disk(32).path / "data"]
+    cluster[2].configure(metadata_log_dir=cluster[2].directory / "metadata")
+    cluster.start().create_topic("flood", [[2]])
+    wait_for(lambda: cluster.produce("flood", [bytes(900_000)], acks=1, via=cluster[2]) != 0, "a full disk", within=60)
+
+    browser.open(Console(cluster[1]).url()).sees("of node 2 is full", "Largest topics: flood").sees("Broker 2", "Degraded", within="tr")
+    browser.screenshot(tmp_path / "overview.png")
+    browser.open(Console(cluster[1]).url("disks")).sees("Broker 2", "Full", within="tr")
+    top = json.loads(run([paths.CORELOG, "top", "-d", "0.1", "--admin-server", f"127.0.0.1:{admin_port(cluster[1])}", "--output", "json"]).out)
+    assert {cluster[2].id, cluster.controllers[0].id} == {int(it["name"]) for it in top["nodes_elsewhere"] if it["memory_bytes"]}
+    [in_top] = [it for it in top["findings"] if it["severity"] == "critical"]
+    report = run([paths.CORELOG, "doctor", "--json", "-c", cluster[1].file], check=False)
+    [in_doctor] = [it for it in json.loads(report.out)["findings"] if it["what"] == "disk_space" and "node 2" in it["now"]]
+    assert (report.code, in_doctor["now"] + ".", in_doctor["mend"]) == (1, in_top["message"], in_top["advice"])
+    follow(in_doctor["mend"])
+    wait_for(lambda: cluster.produce("flood", [b"y"], via=cluster[2]) == 0, "writes resume", within=60)
+
+
 def test_the_console_names_only_topics_that_its_user_may_see(make_disk, make_broker, browser):
     broker = make_broker(super_users="User:ANONYMOUS", corelog_log_dir_stall_timeout_ms=2000, **AUTHORIZER, **ADMIN)
     broker.data = make_disk(64).path / "data"
@@ -59,8 +79,8 @@ def test_the_console_names_only_topics_that_its_user_may_see(make_disk, make_bro
 
     wait_for(is_filling, "the forecast", within=60)
     (disk,) = console("disks")["disks"]
-    assert "secret" not in str(disk) and "--topic=table --delete" in disk["advice"]
-    browser.open(console.url()).sees("Log in").type("alice").press("Tab").type("alice-secret").press("Enter").sees("See what frees space")
+    assert "secret" not in str([disk, console("overview")["diagnosis"]]) and "--topic=table --delete" in disk["advice"]
+    browser.open(console.url()).sees("Log in").type("alice").press("Tab").type("alice-secret").press("Enter").sees("Largest topics: table")
     browser.open(console.url("disks")).sees("Largest topics: table")
     follow(re.sub(r"127.0.0.1:\d+", broker.address, disk["advice"]))  # the listener without a login
 

@@ -14,6 +14,7 @@ pub const AUTHORITY: &str = "ca-key.pem";
 /// The certificates that clients trust; in a node's folder, the one that nodes trust.
 pub const CA: &str = "ca.pem";
 pub const METRICS_TOKEN: &str = "metrics.token";
+pub const INSTALL_SCRIPT: &str = "install.sh";
 pub const USERS: &str = "users";
 
 // In a node's folder.

@@ -30,8 +30,8 @@ use corelog_base::TimestampMs;
 use corelog_log_dirs::{random_uuid, scram};
 use corelog_ring::{fs, process};
 use directory::{
-    ADMIN_CREDENTIAL, AUTHORITY, CA, CLIENT_LISTENER_STORE, Directory, File, METRICS_TOKEN, NODE_CLIENT_PROPERTIES,
-    NODE_STORE, SERVER_PROPERTIES, SETUP, USERS,
+    ADMIN_CREDENTIAL, AUTHORITY, CA, CLIENT_LISTENER_STORE, Directory, File, INSTALL_SCRIPT, METRICS_TOKEN,
+    NODE_CLIENT_PROPERTIES, NODE_STORE, SERVER_PROPERTIES, SETUP, USERS,
 };
 use key_store::{Certificates, KeyStore, certificates_pem, read_certificates};
 use node::Node;
@@ -79,7 +79,12 @@ fn create(dir: &str, given: &CreateArguments, now: TimestampMs) -> Result<String
         );
     }
     let voters: Vec<_> = cluster.controllers().map(|node| (node, random_uuid())).collect();
-    let steps = Steps { cluster: &cluster, dir }.create(&voters);
+    let steps = Steps { cluster: &cluster, dir };
+    if let Some(script) = steps.install_script(&voters) {
+        summary += &format!("\n`bash {} PACKAGE.deb` runs the steps below over ssh.", steps.here(INSTALL_SCRIPT));
+        files.push((INSTALL_SCRIPT.into(), script));
+    }
+    let steps = steps.create(&voters);
     files.extend([("steps.txt".into(), format!("{steps}\n")), (SETUP.into(), cluster.text())]);
     Directory::create(&path)?.write(&files, &[])?;
     Ok(report(&summary, &cluster, notes, &steps))

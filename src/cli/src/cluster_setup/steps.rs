@@ -27,21 +27,34 @@ enum Layout {
 impl Steps<'_> {
     /// For a new cluster. `voters` has each controller's directory id.
     pub fn create(&self, voters: &[(&Node, Uuid)]) -> String {
-        let voters = voters.iter().map(|(node, id)| format!("{}@{}:{id}", node.id, node.controller_address()));
-        let voters = format!("--initial-controllers {}", quoted(&voters.collect::<Vec<_>>().join(",")));
         let mut parts: Vec<String> = self.copy(&self.cluster.nodes, "").into_iter().collect();
-        for node in &self.cluster.nodes {
-            let mut flags = Vec::new();
-            if node.is_controller() {
-                flags.push(voters.clone());
-                if self.cluster.is_secured() {
-                    flags.push(format!("--add-scram-file {}", self.on_node(node, ADMIN_CREDENTIAL)));
-                }
-            }
-            parts.push(self.start(node, &flags));
-        }
+        parts.extend(self.cluster.nodes.iter().map(|node| self.start(node, &self.first_format_flags(node, voters))));
         parts.push(self.check("The cluster serves once most of its controllers run. Check it from this machine"));
         parts.join("\n\n")
+    }
+
+    /// The steps of [`Self::create`] as one script that runs them over ssh. `None` unless the nodes are services.
+    pub fn install_script(&self, voters: &[(&Node, Uuid)]) -> Option<String> {
+        let call = |node: &Node| {
+            (self.layout(node) == Layout::Service).then_some(())?;
+            let flags = [self.first_format_flags(node, voters), vec!["--ignore-formatted".into()]].concat();
+            // The script installs the package itself.
+            let commands = quoted(&self.start_commands(node, &flags)[1..].join(" &&\n  "));
+            let (host, scp_host) = (quoted(&node.host.to_string()), quoted(&node.host.bracketed()));
+            Some(format!("install_node {} {host} {scp_host} {commands}\n", node.folder()))
+        };
+        let calls: Option<String> = self.cluster.nodes.iter().map(call).collect();
+        Some(format!("{}\n{}", include_str!("install.sh"), calls?))
+    }
+
+    fn first_format_flags(&self, node: &Node, voters: &[(&Node, Uuid)]) -> Vec<String> {
+        if !node.is_controller() {
+            return Vec::new();
+        }
+        let voters = voters.iter().map(|(node, id)| format!("{}@{}:{id}", node.id, node.controller_address()));
+        let voters = format!("--initial-controllers {}", quoted(&voters.collect::<Vec<_>>().join(",")));
+        let credential = || format!("--add-scram-file {}", self.on_node(node, ADMIN_CREDENTIAL));
+        [voters].into_iter().chain(self.cluster.is_secured().then(credential)).collect()
     }
 
     /// For a node that joins the running cluster.
@@ -129,7 +142,7 @@ impl Steps<'_> {
         vec![format!("{install} && rm -r {folder}")]
     }
 
-    fn start(&self, node: &Node, format_flags: &[String]) -> String {
+    fn start_commands(&self, node: &Node, format_flags: &[String]) -> Vec<String> {
         let (layout, file) = (self.layout(node), self.on_node(node, SERVER_PROPERTIES));
         let format =
             [&[format!("corelog storage format --config {file} --cluster-id {}", self.cluster.id)], format_flags];
@@ -151,7 +164,12 @@ impl Steps<'_> {
             };
             commands.extend([format, format!("corelog {file}{log}")]);
         }
-        let place = match layout {
+        commands
+    }
+
+    fn start(&self, node: &Node, format_flags: &[String]) -> String {
+        let commands = self.start_commands(node, format_flags);
+        let place = match self.layout(node) {
             Layout::InPlace => "this machine".to_owned(),
             Layout::Service => node.host.to_string(),
             Layout::Custom => format!("{}, as the user that runs it", node.host),
@@ -170,7 +188,7 @@ impl Steps<'_> {
     }
 
     /// A file of the setup directory. scp would take `a:b` for a host, and any command `-a` for a flag.
-    fn here(&self, name: &str) -> String {
+    pub fn here(&self, name: &str) -> String {
         let is_ambiguous = self.dir.starts_with('-') || self.dir.contains(':') && !self.dir.starts_with('/');
         quoted(&format!("{}{}/{name}", if is_ambiguous { "./" } else { "" }, self.dir.trim_end_matches('/')))
     }

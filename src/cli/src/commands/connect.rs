@@ -1,9 +1,11 @@
 //! What all tools are told: which brokers, which properties, which form of output.
 
+use super::member_doctor::client_options;
 use super::{Output, Streams, ToolError, profile};
-use crate::client::{Cluster, Options};
+use crate::client::{Cluster, Endpoint, Options};
 use crate::profile::BOOTSTRAP_SERVERS;
 use crate::registry_client::URL_KEY;
+use crate::service;
 use clap::{ArgAction, Args, Command};
 use corelog_config::properties;
 use corelog_ring::fs;
@@ -26,6 +28,9 @@ pub struct Connect {
     /// A saved connection, instead of the selected one; see corelog profile
     #[arg(long, value_name = "NAME", conflicts_with = "bootstrap_server")]
     pub profile: Option<String>,
+    /// On a broker's machine: connect with its own login, from its properties file
+    #[arg(long, value_name = "server.properties", conflicts_with_all = ["bootstrap_server", "profile", "command_config"])]
+    pub via_node: Option<PathBuf>,
     /// Removed in Kafka 3.0: use --bootstrap-server
     #[arg(long, hide = true)]
     pub zookeeper: Option<String>,
@@ -44,7 +49,7 @@ pub struct ConnectAnyNode {
     #[command(flatten)]
     pub common: Connect,
     /// The controllers to connect to, instead of brokers
-    #[arg(long, value_name = "host:port,...", conflicts_with_all = ["bootstrap_server", "profile"])]
+    #[arg(long, value_name = "host:port,...", conflicts_with_all = ["bootstrap_server", "profile", "via_node"])]
     pub bootstrap_controller: Option<String>,
 }
 
@@ -98,6 +103,9 @@ impl Connect {
     /// # Errors
     /// As of [`Self::cluster`].
     pub fn cluster_with(&self, client_id: &str, properties: &Properties) -> Result<Cluster, ToolError> {
+        if let Some(file) = &self.via_node {
+            return options_of_node(file, client_id, properties).map(Cluster::new);
+        }
         let options = match self.with_profile(properties)? {
             Some(merged) => Options::of(&merged[BOOTSTRAP_SERVERS], client_id, &merged)?,
             None => Options::of(self.servers()?, client_id, properties)?,
@@ -110,7 +118,7 @@ impl Connect {
     /// # Errors
     /// The profile cannot be read.
     pub fn with_profile(&self, properties: &Properties) -> Result<Option<Properties>, ToolError> {
-        if self.bootstrap_server.is_some() || self.zookeeper.is_some() {
+        if self.bootstrap_server.is_some() || self.via_node.is_some() || self.zookeeper.is_some() {
             return profile::refuse_flag(self.profile.as_deref(), BOOTSTRAP_SERVERS).map(|()| None);
         }
         profile::merge(self.profile.as_deref(), BOOTSTRAP_SERVERS, properties)
@@ -160,6 +168,16 @@ impl Connect {
         let missing = || ToolError::Usage("--bootstrap-server must be specified".into());
         self.bootstrap_server.as_deref().ok_or_else(missing)
     }
+}
+
+/// For the inter-broker listener of the node that `file` configures.
+fn options_of_node(file: &Path, client_id: &str, properties: &Properties) -> Result<Options, ToolError> {
+    let config = service::load(Some(file.to_owned())).map_err(|error| ToolError::Failed(error.to_string()))?;
+    let listener = config.listeners.advertised.iter().find(|it| it.name == config.listeners.inter_broker);
+    let listener = listener.ok_or_else(|| ToolError::Failed(format!("{} is not a broker's file.", file.display())))?;
+    let login = client_options(&config, listener, "sasl.mechanism.inter.broker.protocol")?;
+    let address = Endpoint { host: listener.host.clone(), port: listener.port };
+    Ok(Options { tls: login.tls, sasl: login.sasl, ..Options::of(&address.to_string(), client_id, properties)? })
 }
 
 /// Reads a properties file.

@@ -3,6 +3,7 @@
 //! [`deviations`] is the short look at each start: reads of `/proc/sys` only. [`run`] is the whole report.
 
 mod advice;
+mod diagnosis;
 mod hung_dirs;
 mod look;
 mod metadata_disk;
@@ -13,6 +14,7 @@ mod settings;
 mod stalls;
 
 pub use advice::{ADVICE, ADVICE_TIMEOUT, add_advice, command};
+pub use diagnosis::{DIAGNOSIS, add_diagnosis};
 pub use hung_dirs::report_hung_dirs;
 pub use metadata_disk::examine_metadata_disk;
 pub use remote_storage::{REMOTE_STORAGE, examine_remote_storage};

@@ -74,6 +74,20 @@ impl Report {
         self.add(Verdict::Note, [area, what, now, wanted, ""]);
     }
 
+    /// A note with a remedy.
+    pub fn advise(&mut self, area: &str, what: &str, now: &str, mend: &str) {
+        self.add(Verdict::Note, [area, what, now, "", mend]);
+    }
+
+    /// Makes the commands for a cluster log in as the node with the properties `file`, each after `prefix`.
+    pub fn use_node_login(&mut self, file: &str, prefix: &str) {
+        for finding in &mut self.findings {
+            for text in [&mut finding.mend, &mut finding.wanted] {
+                *text = with_node_login(text, file, prefix);
+            }
+        }
+    }
+
     /// Something that keeps corelog from running.
     pub fn broken(&mut self, area: &str, what: &str, now: &str, wanted: &str) {
         self.add(Verdict::Broken, [area, what, now, wanted, ""]);
@@ -133,5 +147,30 @@ impl Report {
             "findings": all,
         });
         format!("{report:#}\n")
+    }
+}
+
+fn with_node_login(text: &str, file: &str, prefix: &str) -> String {
+    let text = text.replace(" On a secured cluster, add --command-config.", "");
+    let (mut rest, mut changed) = (text.as_str(), String::new());
+    while let Some((before, after)) = rest.split_once("--bootstrap-server ") {
+        let (lead, command) = before.split_at(before.rfind("corelog ").unwrap_or(before.len()));
+        changed += &format!("{lead}{}{command}--via-node {file}", if command.is_empty() { "" } else { prefix });
+        rest = &after[after.find([' ', '`']).unwrap_or(after.len())..];
+    }
+    changed + rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_of_a_remedy_gets_the_nodes_login() {
+        let remedy = "Run `corelog a --bootstrap-server h:1`, then corelog b --bootstrap-server h:1 --all. On a secured cluster, add --command-config.";
+        assert_eq!(
+            with_node_login(remedy, "/f", "sudo "),
+            "Run `sudo corelog a --via-node /f`, then sudo corelog b --via-node /f --all."
+        );
     }
 }

@@ -65,7 +65,7 @@ fn full_state_kinds(state: &StateBudget) -> Vec<&'static str> {
 }
 
 /// Whether clients are served and some log directory takes writes, and the report.
-pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
+pub(super) async fn report(admin: &Rc<Admin>) -> (bool, serde_json::Value) {
     let (node, monitor) = (&admin.node, admin.node.monitor());
     let silent = monitor.silent_cores().await;
     let phase = match admin.phase() {
@@ -161,7 +161,7 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, String) {
         report
             .insert("replicas_out_of_sync".into(), replicas_out_of_sync(&node.image(), identity.node_id).await.into());
     }
-    (status != Status::Unavailable, format!("{report}\n"))
+    (status != Status::Unavailable, report)
 }
 
 fn strays_json(strays: &StraySummary) -> serde_json::Value {

@@ -1,4 +1,4 @@
-//! The admin listener: `/metrics` for Prometheus, `/health` and the web console, on the first core.
+//! The admin listener: `/metrics` for Prometheus, `/health`, `/diagnosis` and the web console, on the first core.
 //!
 //! Metrics are plain fields of each core. A scrape asks each core once, by mail; the core copies its fields in slices,
 //! between which others have their turn; the text is written on the blocking pool. Names are those of the well-known
@@ -11,6 +11,7 @@ mod console;
 mod health;
 mod hosts;
 mod machine;
+mod node_report;
 mod render;
 mod server;
 mod stalls;
@@ -21,11 +22,16 @@ pub(crate) use server::bind;
 pub use stalls::stalls_json;
 
 use access::Access;
+use bytes::Bytes;
+use console::Console;
 use corelog_base::Now;
 use corelog_config::AdminAccess;
 use corelog_registry::Registry;
+use corelog_ring::runtime;
 use corelog_server::local::LocalNode;
 use corelog_server::monitor::ClusterWatch;
+use node_report::NodeReport;
+use serde_json::Value;
 use std::rc::Rc;
 
 /// What the broker is doing.
@@ -66,11 +72,22 @@ impl Admin {
             history: render::History::default(),
             registry: Registry::of(node),
         });
-        if let Some(address) = node.shared().config.admin_listener.clone() {
+        let (listener, console) = (node.shared().config.admin_listener.clone(), Console::new(&admin));
+        if listener.is_some() {
             // Loaded, checked and renewed with the certificates of the other listeners.
             node.shared().tls.configure(config.tls.into_iter().map(|tls| (access::LISTENER.to_owned(), tls)).collect());
-            corelog_ring::runtime::spawn(server::run(admin, address)).detach();
         }
+        node.register(&console);
+        node.serve_report(|node| Box::pin(report_for_peer(node)));
+        runtime::spawn(async move {
+            if let Some(address) = listener {
+                server::run(admin, console.clone(), address).await;
+            }
+            // Without a listener, other nodes and `doctor` still ask the console for its diagnosis.
+            std::future::pending::<()>().await;
+            drop(console);
+        })
+        .detach();
     }
 
     fn phase(&self) -> Phase {
@@ -80,4 +97,14 @@ impl Admin {
             false => Phase::Starting,
         }
     }
+}
+
+/// The problems of the whole cluster, as `/diagnosis` has them. Call it on the first core.
+pub async fn diagnosis(node: LocalNode) -> Option<Value> {
+    Some(node.find::<Console>()?.diagnosis().await)
+}
+
+async fn report_for_peer(node: LocalNode) -> Bytes {
+    let Some(console) = node.find::<Console>() else { return Bytes::new() };
+    serde_json::to_vec(&NodeReport::of(&console.admin).await).unwrap_or_default().into()
 }

@@ -3,7 +3,7 @@
 use super::access::{Credential, LISTENER};
 use super::console::{Client, Console, Head};
 use super::hosts::HostCheck;
-use super::{Admin, health, render};
+use super::{Admin, Phase, health, render};
 use crate::http_server::{self, Connection, Handler, Limits, Pool, Request, Response, closing, status_response};
 use corelog_base::services::ServiceKind;
 use corelog_config::AdminListener;
@@ -53,9 +53,9 @@ struct Routes {
 }
 
 /// Serves the listener for as long as the process runs.
-pub(super) async fn run(admin: Rc<Admin>, wanted: AdminListener) {
+pub(super) async fn run(admin: Rc<Admin>, console: Rc<Console>, wanted: AdminListener) {
     let (held, listener) = bind_when_free(&wanted).await;
-    if let Err(e) = serve(admin, &wanted, &held, listener).await {
+    if let Err(e) = serve(admin, console, &wanted, &held, listener).await {
         tracing::warn!(
             error = %e,
             "corelog.admin.listener={wanted} has failed; the broker runs without /metrics and /health"
@@ -93,15 +93,22 @@ pub(crate) async fn bind(
     Ok((held, listener))
 }
 
-async fn serve(admin: Rc<Admin>, wanted: &AdminListener, held: &Reservation, listener: Listener) -> io::Result<()> {
+async fn serve(
+    admin: Rc<Admin>,
+    console: Rc<Console>,
+    wanted: &AdminListener,
+    held: &Reservation,
+    listener: Listener,
+) -> io::Result<()> {
     if let Some(exposure) = admin.access.exposure().filter(|_| !held.address().ip().to_canonical().is_loopback()) {
         tracing::warn!("corelog.admin.listener={wanted} can be reached from other machines {exposure}");
     }
     let scheme = if admin.access.uses_tls { "https" } else { "http" };
     tracing::info!("metrics on {scheme}://{0}/metrics, health on {scheme}://{0}/health", held.address());
+    console.open(held.address());
     let routes = Routes {
         hosts: HostCheck::new(&admin.node.shared().config, held.address().ip()),
-        console: Console::start(&admin, held.address()),
+        console,
         console_connections: Pool::new(admin.node.share(ServiceKind::Console).descriptors),
         console_overflow: Rc::default(),
         admin,
@@ -158,8 +165,14 @@ impl Handler for Routes {
             "/health" => {
                 let (healthy, body) = health::report(&self.admin).await;
                 let status = if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-                http_server::response(status, "application/json", body)
+                http_server::response(status, "application/json", format!("{body}\n"))
             }
+            "/diagnosis" if self.admin.phase() != Phase::Serving => status_response(StatusCode::SERVICE_UNAVAILABLE),
+            "/diagnosis" => http_server::response(
+                StatusCode::OK,
+                "application/json",
+                format!("{}\n", self.console.diagnosis().await),
+            ),
             "/" => http_server::response(StatusCode::OK, TEXT, "corelog\n/metrics\n/health\n"),
             _ => status_response(StatusCode::NOT_FOUND),
         }

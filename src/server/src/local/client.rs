@@ -2,9 +2,10 @@
 
 use super::{LocalNode, Service};
 use crate::api::{self, ConnectionInfo, Part, Reply, RequestContext, Response};
+use crate::shard::cluster::controller_connection;
 use bytes::Bytes;
 use corelog_base::BrokerId;
-use corelog_cluster::peer::PeerError;
+use corelog_cluster::peer::{Node, PeerError};
 use corelog_metadata::MetadataImage;
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::messages::RequestHeader;
@@ -91,13 +92,19 @@ impl Permissions {
 
 impl<'a> Client<'a> {
     pub(super) fn new(service: &'a Service, connection: ConnectionInfo) -> Self {
-        let permissions = Permissions::new(&service.node, connection.peer, connection.principal.borrow().clone());
+        let mut permissions = Permissions::new(&service.node, connection.peer, connection.principal.borrow().clone());
+        permissions.requester.take_if(|_| connection.is_node);
         Self { service, connection: Rc::new(connection), permissions }
     }
 
     /// Who the user is.
     pub fn principal(&self) -> Principal {
         self.connection.principal.borrow().clone()
+    }
+
+    /// Whether it is from [`Service::node_client`].
+    pub fn is_node(&self) -> bool {
+        self.connection.is_node
     }
 
     /// The user's ACLs.
@@ -154,6 +161,16 @@ impl<'a> Client<'a> {
     ) -> Result<R::Response, PeerError> {
         let shard = &self.service.node.shard;
         shard.cluster.send_to_broker(shard, broker, request, timeout).await
+    }
+
+    /// As [`Self::send_as_node`], to a controller, over a new connection.
+    pub async fn send_to_controller<R: Request>(
+        &self,
+        controller: Node,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, PeerError> {
+        controller_connection(self.service.node.shared(), controller, "health").send(request, timeout).await
     }
 }
 

@@ -2,8 +2,10 @@
 
 use super::LocalNode;
 use crate::shard::{Ending, ShardIndex};
+use bytes::Bytes;
 use corelog_base::local::Listener;
 use corelog_metadata::MetadataImage;
+use futures_lite::future::BoxedLocal;
 use std::any::Any;
 use std::rc::Rc;
 
@@ -49,6 +51,15 @@ impl LocalNode {
     /// On the first core: `stop` is run when a broker begins to stop, for up to 10 s, while it still serves requests.
     pub fn before_stop(&self, stop: impl Future<Output = ()> + 'static) {
         self.shard.local_services.before_stop(Box::pin(stop));
+    }
+
+    /// On the first core: `write` answers other nodes that ask for this one's health.
+    pub fn serve_report(&self, write: fn(Self) -> BoxedLocal<Bytes>) {
+        let ready = self.ready.clone();
+        self.shard
+            .local_services
+            .node_report
+            .get_or_init(|| Box::new(move |shard| write(Self::new(shard, ready.clone()))));
     }
 
     /// Makes the node stop with an error.

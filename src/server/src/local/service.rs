@@ -8,7 +8,7 @@ use corelog_ring::isolation::{Isolation, IsolationError, Threads};
 use corelog_ring::runtime;
 use corelog_security::sasl::{Identity, SaslListener, Session};
 use corelog_security::{Principal, sasl_client};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// What the clients of one service share.
@@ -43,6 +43,12 @@ impl Service {
     /// A client for a user at `peer`. The service must have authenticated `principal`.
     pub fn client(&self, peer: SocketAddr, principal: Principal) -> Client<'_> {
         Client::new(self, self.connection(peer, principal))
+    }
+
+    /// A client with the node's own rights. The service must filter what it shows of the answers.
+    pub fn node_client(&self) -> Client<'_> {
+        let connection = self.connection((Ipv4Addr::LOCALHOST, 0).into(), Principal::anonymous());
+        Client::new(self, ConnectionInfo { is_node: true, ..connection })
     }
 
     /// Checks a password, or a token, with a mechanism of `listener`. Failures are delayed, counted and audited as on a

@@ -1,6 +1,7 @@
 //! What other threads can ask of a running node.
 
 use super::{ShardProbe, initial_topics, notify};
+use crate::local::LocalNode;
 use crate::monitor::{DiskWarning, Monitor, RecoveryHold};
 use crate::shard::inactive_keys;
 use crate::shard::maintenance::{BackupError, stage_backup};
@@ -79,6 +80,16 @@ impl Handle {
     /// `None` if no recovery waits to be accepted. Blocks for at most `timeout`.
     pub fn recovery_hold(&self, timeout: Duration) -> Option<RecoveryHold> {
         self.spawn(async |shard| Monitor(&shard).recovery_hold().await).recv_timeout(timeout).ok()?
+    }
+
+    /// Runs a service's `work` on the first core. Blocks for at most `timeout`.
+    pub fn ask_service<R: Send + 'static>(
+        &self,
+        timeout: Duration,
+        work: impl AsyncFnOnce(LocalNode) -> R + Send + 'static,
+    ) -> Option<R> {
+        let ready = self.ready.clone();
+        self.spawn(async move |shard| work(LocalNode::new(shard, ready)).await).recv_timeout(timeout).ok()
     }
 
     /// Blocks until `work` has run on the first core. `None` if the node stops first.

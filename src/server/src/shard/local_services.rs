@@ -1,5 +1,7 @@
 //! What services of other crates have registered with a core.
 
+use super::{Shard, ShardIndex};
+use bytes::Bytes;
 use corelog_base::local::join_all;
 use corelog_ring::runtime;
 use futures_lite::future::{BoxedLocal, or};
@@ -18,6 +20,17 @@ pub struct LocalServices {
     states: RefCell<Vec<Weak<dyn Any>>>,
     stops: RefCell<Vec<BoxedLocal<()>>>,
     pub schema_registry: std::cell::OnceCell<super::registry::FindRegistry>,
+    pub node_report: std::cell::OnceCell<WriteNodeReport>,
+}
+
+/// Describes the node's health for another node. Its form belongs to the crate that also reads it.
+pub type WriteNodeReport = Box<dyn Fn(Rc<Shard>) -> BoxedLocal<Bytes>>;
+
+/// Empty if no service writes one.
+pub async fn node_report(shard: &Rc<Shard>) -> Bytes {
+    let report = shard
+        .call(ShardIndex(0), |first| async move { Some(first.local_services.node_report.get()?(first.clone()).await) });
+    report.await.ok().flatten().unwrap_or_default()
 }
 
 impl LocalServices {

@@ -22,7 +22,7 @@ mod image;
 pub mod inactive_keys;
 mod leader_client;
 mod listener_stats;
-mod local_services;
+pub(crate) mod local_services;
 pub mod log_dir_moves;
 pub mod maintenance;
 mod opening;

@@ -47,7 +47,8 @@ fn accept(session: &mut Session<'_, '_>, execute: bool, ignore_unknown: bool) ->
             unknown.push(format!("broker {id} is not running"));
             continue;
         }
-        let request = DescribeLogDirsRequest { topics: Some(Vec::new()), include_held_logs: true };
+        let request =
+            DescribeLogDirsRequest { topics: Some(Vec::new()), include_held_logs: true, ..Default::default() };
         let answer = session.cluster.ask_until_answered(At::Broker(id), &request)?;
         ClientError::check(answer.error_code, None)?;
         logs.extend(answer.held_logs.into_iter().map(|log| (id, log)));

@@ -36,7 +36,7 @@ pub struct Session<'a, 'b> {
 
 /// Lets the connection's flags stand before or after the subcommand.
 pub fn with_global_flags(command: clap::Command) -> clap::Command {
-    let flags = ["bootstrap_server", "command_config", "profile"];
+    let flags = ["bootstrap_server", "command_config", "profile", "via_node"];
     flags.into_iter().fold(command, |command, name| command.mut_arg(name, |flag| flag.global(true)))
 }
 

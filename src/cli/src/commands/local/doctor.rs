@@ -6,13 +6,17 @@ use crate::commands::node_doctor::examine_node;
 use crate::commands::{Streams, Style, Tool, ToolError};
 use crate::{doctor, service};
 use clap::{Args, FromArgMatches};
+use corelog_log_dirs::pasted::quoted;
 use corelog_ring::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+/// Stands for the variables of a container.
+const ENVIRONMENT: &str = "env:";
 
 pub const TOOL: Tool = Tool {
     name: "doctor",
     script: "",
-    about: "Checks this machine and its settings. Exit code: 0 all checks passed, 1 a setting deviates, 2 corelog \
+    about: "Checks this machine, its settings and its cluster. Exit code: 0 all checks passed, 1 a setting deviates, 2 corelog \
             cannot run here",
     style: Style::Check,
     arguments: DoctorArguments::augment_args,
@@ -44,8 +48,9 @@ fn run(arguments: DoctorArguments, streams: &mut Streams<'_>) -> Result<(), Tool
             None
         })
     });
-    let config = service::load(file).map_err(failed)?;
-    let report = doctor::report_hung_dirs(&config).unwrap_or_else(|| {
+    let config = service::load(file.clone()).map_err(failed)?;
+    let is_json = arguments.json || arguments.output == "json";
+    let mut report = doctor::report_hung_dirs(&config).unwrap_or_else(|| {
         let mut report = doctor::run(&config, &|path| fs::read(path), arguments.self_test);
         doctor::examine_metadata_disk(&mut report, &config);
         doctor::examine_remote_storage(&mut report, &config);
@@ -53,8 +58,19 @@ fn run(arguments: DoctorArguments, streams: &mut Streams<'_>) -> Result<(), Tool
         doctor::add_advice(&mut report, &config);
         examine_node(&mut report, &config);
         examine_member(&mut report, &config);
+        doctor::add_diagnosis(&mut report, &config, |wait| {
+            // A monitoring script would not expect the wait. Its next run makes the second look.
+            !is_json && writeln!(streams.err, "A group is behind. Looking again in {} s.", wait.as_secs()).is_ok()
+        });
         report
     });
-    let is_json = arguments.json || arguments.output == "json";
+    let first_listener = config.listeners.advertised.first();
+    let needs_login = first_listener
+        .is_some_and(|it| it.protocol.uses_tls() || it.protocol.uses_sasl() || config.authorizer.is_some());
+    if let Some(file) = file.filter(|_| needs_login) {
+        let path = if file == Path::new(ENVIRONMENT) { file } else { fs::absolute(&file) };
+        let prefix = if std::env::var_os("SUDO_USER").is_some() { "sudo " } else { "" };
+        report.use_node_login(&quoted(&path.to_string_lossy()), prefix);
+    }
     print_report(&if is_json { report.json() } else { report.text() }, report.exit_code(), streams)
 }

@@ -1,5 +1,6 @@
 //! `corelog top`: rates, slow requests and lag, from the difference between two scrapes of `/metrics`.
 
+mod diagnosis;
 mod metrics;
 mod report;
 mod screen;
@@ -12,6 +13,7 @@ use clap::{Args, FromArgMatches};
 use corelog_ring::process::Signals;
 use corelog_ring::terminal::Terminal;
 use corelog_ring::{clock, plain};
+use diagnosis::Diagnosis;
 use report::Report;
 use screen::Layout;
 use source::Source;
@@ -21,7 +23,7 @@ use std::time::Duration;
 pub const TOOL: Tool = Tool {
     name: "top",
     script: "",
-    about: "Shows the rates of topics, slow requests and the lag of groups, live",
+    about: "Shows problems, rates, slow requests and the lag of groups, live",
     style: Style::Kafka,
     arguments: |command| Arguments::augment_args(command),
     run: |matches, streams| run(&Arguments::from_arg_matches(matches)?, streams),
@@ -88,7 +90,15 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         other => (given_sources(&properties)?, other.err()),
     };
     let source_count = sources.len();
-    let mut measure = || Report::new(sources.iter_mut().map(Source::poll), arguments.slow_ms, clock::now().wall);
+    let mut previous = Diagnosis::default();
+    let mut measure = || {
+        let mut report = Report::new(sources.iter_mut().map(Source::poll), arguments.slow_ms, clock::now().wall);
+        if let Some(diagnosis) = sources.iter().find_map(Source::diagnosis) {
+            report.add_diagnosis(&diagnosis, &previous);
+            previous = diagnosis;
+        }
+        report
+    };
     let mut report = measure();
     if report.errors.len() == source_count {
         report.errors.extend(service_error.filter(|error| !report.errors.contains(error)));

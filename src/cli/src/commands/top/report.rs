@@ -1,5 +1,6 @@
 //! The tables of one interval, added up over the nodes (pure).
 
+use super::diagnosis::{Diagnosis, Finding};
 use super::metrics::{Change, Labels};
 use corelog_base::TimestampMs;
 use corelog_protocol::json::Json;
@@ -86,6 +87,10 @@ const TABLES: &[Definition] = {
     ]
 };
 
+/// The nodes that are not scraped. It has a key of its own, because scripts add up the rows of `nodes`.
+const OTHER_NODES: &Definition =
+    &Definition { title: "OTHER NODE", key: "nodes_elsewhere", columns: TABLES[0].columns, label: None, order: &[] };
+
 pub struct Table {
     pub definition: &'static Definition,
     pub rows: Vec<(String, Vec<Option<f64>>)>,
@@ -97,6 +102,7 @@ pub struct Report {
     pub tables: Vec<Table>,
     /// One for each node that could not be read.
     pub errors: Vec<String>,
+    pub findings: Vec<Finding>,
 }
 
 /// The cumulative counts of an interval, by upper bound in nanoseconds.
@@ -110,8 +116,20 @@ impl Report {
             time,
             slow_ms,
             errors,
+            findings: Vec::new(),
             tables: TABLES.iter().map(|definition| table(definition, &nodes, slow_ms)).collect(),
         }
+    }
+
+    /// Adds the cluster's problems, and the nodes that were not scraped.
+    pub fn add_diagnosis(&mut self, diagnosis: &Diagnosis, previous: &Diagnosis) {
+        let is_scraped = |id: &str| self.tables[0].rows.iter().any(|(name, _)| name == id);
+        let others = diagnosis.nodes.iter().map(|node| (node.id.to_string(), node.cells(previous)));
+        let rows = Vec::from_iter(others.filter(|(id, _)| !is_scraped(id)));
+        if !rows.is_empty() {
+            self.tables.insert(1, Table { definition: OTHER_NODES, rows });
+        }
+        self.findings.clone_from(&diagnosis.findings);
     }
 
     pub fn json(&self) -> Json {
@@ -126,6 +144,7 @@ impl Report {
             fields.push((definition.key, Json::Array(rows.collect())));
         }
         fields.push(("errors", Json::Array(self.errors.iter().cloned().map(Json::Text).collect())));
+        fields.push(("findings", Json::Array(self.findings.iter().map(Finding::json).collect())));
         Json::Object(fields)
     }
 }

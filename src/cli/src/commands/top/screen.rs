@@ -6,6 +6,7 @@ const CELL_WIDTH: usize = 10;
 const TEXT_WIDTH: usize = 100;
 /// On a wider terminal the numbers would be too far from their names.
 const FRAME_WIDTH_MAX: usize = 120;
+const FINDINGS_SHOWN_MAX: usize = 4;
 const KEYS: &str = "q quit   space pause   n nodes   t topics   r requests   g groups   a all";
 
 /// What the user has chosen by keys.
@@ -29,7 +30,9 @@ impl Layout {
 
 pub fn text(report: &Report, rows: usize) -> String {
     let tables = report.tables.iter().map(|table| lines(table, rows, TEXT_WIDTH).join("\n"));
-    [heading(report).join("\n")].into_iter().chain(tables).collect::<Vec<_>>().join("\n\n")
+    let findings = report.findings.iter().take(rows).flat_map(|it| [it.summary(), format!("  {}", it.advice)]);
+    let heading = Vec::from_iter(heading(report).into_iter().chain(findings.map(|line| fit(&line, usize::MAX))));
+    [heading.join("\n")].into_iter().chain(tables).collect::<Vec<_>>().join("\n\n")
 }
 
 /// Overwrites the previous frame line by line, which does not flicker.
@@ -37,6 +40,11 @@ pub fn frame(report: &Report, layout: &Layout, (width, height): (usize, usize)) 
     let is_shown = |table: &&Table| layout.only.is_none_or(|letter| table.definition.key.starts_with(letter));
     let tables: Vec<_> = report.tables.iter().filter(is_shown).collect();
     let mut screen: Vec<_> = heading(report).iter().map(|line| fit(line, width)).collect();
+    let findings = if layout.only.is_none() { &report.findings[..] } else { &[] };
+    screen.extend(findings.iter().take(FINDINGS_SHOWN_MAX).map(|it| fit(&it.summary(), width)));
+    if findings.len() > FINDINGS_SHOWN_MAX {
+        screen.push(fit(&format!("top -n 1 prints all {} findings, with remedies.", findings.len()), width));
+    }
     let room = height.saturating_sub(screen.len() + 2 * tables.len() + 1);
     let fits = |rows: &usize| tables.iter().map(|table| table.rows.len().min(*rows)).sum::<usize>() <= room;
     let rows = (1..=room).take_while(fits).last().unwrap_or(1);

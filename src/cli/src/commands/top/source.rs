@@ -1,5 +1,6 @@
 //! Scraping one node.
 
+use super::diagnosis::Diagnosis;
 use super::metrics::{Change, Metrics};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use corelog_base::Instant;
@@ -74,8 +75,19 @@ impl Source {
         Ok(Change { now, before: same_process.map(|(then, before)| (at.since(then), before)) })
     }
 
+    /// `None` from a node that is starting, or of an older release.
+    pub fn diagnosis(&self) -> Option<Diagnosis> {
+        self.previous.as_ref()?;
+        let text = self.get(&format!("{}/diagnosis", self.url.trim_end_matches("/metrics"))).ok()?;
+        serde_json::from_str(&text).ok()
+    }
+
     fn scrape(&self) -> Result<String, ureq::Error> {
-        let mut request = self.agent.get(&self.url);
+        self.get(&self.url)
+    }
+
+    fn get(&self, url: &str) -> Result<String, ureq::Error> {
+        let mut request = self.agent.get(url);
         if let Some(authorization) = &self.authorization {
             request = request.header("Authorization", authorization.as_str());
         }

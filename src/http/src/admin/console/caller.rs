@@ -6,6 +6,7 @@
 
 use super::{Console, Error, Result};
 use corelog_base::BrokerId;
+use corelog_cluster::peer::Node;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::{ApiKey, Request};
@@ -14,7 +15,7 @@ use corelog_security::Principal;
 use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use corelog_server::local::{Change, ChangeError, Client, LocalNode, Permissions, Service};
 use serde_json::Value;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,7 +48,15 @@ impl<'a> Caller<'a> {
     }
 
     fn of_service(console: &'a Console, service: &'a Service, peer: SocketAddr, principal: Principal) -> Self {
-        let client = service.client(peer, principal);
+        Self::of_client(console, service, peer, service.client(peer, principal))
+    }
+
+    /// No ACL or quota applies to it.
+    pub fn of_node(console: &'a Console) -> Self {
+        Self::of_client(console, &console.service, (Ipv4Addr::LOCALHOST, 0).into(), console.service.node_client())
+    }
+
+    fn of_client(console: &'a Console, service: &'a Service, peer: SocketAddr, client: Client<'a>) -> Self {
         let permissions = client.permissions().clone();
         Self {
             console,
@@ -64,6 +73,11 @@ impl<'a> Caller<'a> {
         self.client.principal()
     }
 
+    /// `None` for the node itself.
+    pub fn user(&self) -> Option<String> {
+        (!self.client.is_node()).then(|| self.principal().to_string())
+    }
+
     /// Runs `job` off the core.
     pub async fn compute<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         self.service.compute(job).await
@@ -77,6 +91,13 @@ impl<'a> Caller<'a> {
 
     pub fn node_id(&self) -> BrokerId {
         self.node.shared().identity.node_id
+    }
+
+    /// A broker's address for the commands in a remedy.
+    pub fn bootstrap_server(&self) -> String {
+        let broker = self.image.broker(self.node_id()).or_else(|| self.image.live_brokers().next());
+        let endpoint = broker.and_then(|broker| broker.endpoints.first());
+        corelog_cluster::health::bootstrap_server(endpoint.map(|it| (&*it.host, it.port)))
     }
 
     /// A denial is audited as one of `api_key`.
@@ -109,6 +130,12 @@ impl<'a> Caller<'a> {
         }
         let response = self.client.send_as_node(broker, request, BROKER_TIMEOUT).await;
         response.map_err(|error| Error::unavailable(format!("Broker {} did not respond: {error}", broker.0)))
+    }
+
+    /// As [`Self::read`], from a controller.
+    pub async fn read_controller<R: Request>(&self, controller: Node, request: &R) -> Result<R::Response> {
+        let response = self.client.send_to_controller(controller, request, BROKER_TIMEOUT).await;
+        response.map_err(|error| Error::unavailable(error.to_string()))
     }
 
     /// For an error message: whose credentials a request to `broker` had, if not the user's.

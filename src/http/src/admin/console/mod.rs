@@ -60,14 +60,17 @@ const HEADERS: [(&str, &str); 5] = [
 
 /// The console's state. Lives on the first core.
 pub(super) struct Console {
-    admin: Rc<Admin>,
+    pub admin: Rc<Admin>,
     config: ConsoleConfig,
-    gate: Gate,
+    gate: RefCell<Gate>,
     /// Without a listener, `_schemas` may belong to another registry, whose rules this broker does not know.
     serves_registry: bool,
     sessions: RefCell<sessions::Sessions>,
     history: RefCell<history::History>,
     group_histories: RefCell<group_history::GroupHistories>,
+    group_lags: views::LagCache,
+    /// One diagnosis for a command at a time.
+    diagnosing: Lock,
     /// One login at a time, so that the delay after a failure limits guessing.
     logging_in: Lock,
     /// One read of records at a time bounds their memory.
@@ -96,14 +99,16 @@ enum Content {
 }
 
 impl Console {
-    /// For an admin listener that is bound to `address`.
-    pub fn start(admin: &Rc<Admin>, address: SocketAddr) -> Rc<Self> {
+    /// It serves no page before [`Self::open`].
+    pub fn new(admin: &Rc<Admin>) -> Rc<Self> {
         let node = &admin.node.shared().config;
         let config = ConsoleConfig::of(&node.settings);
         let share = &admin.node.share(ServiceKind::Console).memory;
-        let console = Rc::new(Self {
+        Rc::new(Self {
             admin: admin.clone(),
-            gate: Gate::new(node, &config, address.ip()),
+            gate: RefCell::new(Gate::Closed("The admin listener is not open.")),
+            group_lags: views::LagCache::default(),
+            diagnosing: Lock::default(),
             search_pace: records::Pace::new(config.search_bytes_per_second),
             config,
             serves_registry: RegistryConfig::of(&node.settings).listener.is_some(),
@@ -117,24 +122,34 @@ impl Console {
             isolation: Isolation::new(ServiceKind::Console, &admin.node.shared().service_health),
             searches: RefCell::new(records::Searches::new(share)),
             memory: BodyMemory(share.clone()),
-        });
-        if console.is_enabled() {
-            let scheme = if admin.access.uses_tls { "https" } else { "http" };
+        })
+    }
+
+    /// For an admin listener that is bound to `address`.
+    pub fn open(self: &Rc<Self>, address: SocketAddr) {
+        self.gate.replace(Gate::new(&self.admin.node.shared().config, &self.config, address.ip()));
+        if self.is_enabled() {
+            let scheme = if self.admin.access.uses_tls { "https" } else { "http" };
             tracing::info!("Web console on {scheme}://{address}/console/");
-            if !address.ip().to_canonical().is_loopback() && console.login_method().is_none() {
+            if !address.ip().to_canonical().is_loopback() && self.login_method().is_none() {
                 tracing::warn!(
                     "The web console needs no login, so everyone who can reach {address} can read all records. \
                      Set corelog.admin.password to require one"
                 );
             }
-            runtime::spawn(history::record(console.clone())).detach();
-            runtime::spawn(console.clone().expire_searches()).detach();
+            runtime::spawn(history::record(self.clone())).detach();
+            runtime::spawn(self.clone().expire_searches()).detach();
         }
-        console
+    }
+
+    /// With the node's own rights, for those who may read its metrics or use its control socket.
+    pub async fn diagnosis(&self) -> Value {
+        let _turn = self.diagnosing.lock().await;
+        views::diagnose_for_command(&Caller::of_node(self)).await
     }
 
     pub fn is_enabled(&self) -> bool {
-        !matches!(self.gate, Gate::Closed(_))
+        !matches!(*self.gate.borrow(), Gate::Closed(_))
     }
 
     /// Whether `request` is for the console. `/` is only if it comes from a browser.
@@ -154,7 +169,8 @@ impl Console {
             return response;
         };
         let endpoint = path.strip_prefix("api/");
-        let content = match (self.gate.check(head, endpoint.is_some()), endpoint) {
+        let admission = self.gate.borrow().check(head, endpoint.is_some());
+        let content = match (admission, endpoint) {
             (Err(error), _) => Err(error),
             (Ok(()), Some(endpoint)) => self.call(client, endpoint, head, body).await,
             (Ok(()), None) => assets::find(path),

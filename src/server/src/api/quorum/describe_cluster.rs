@@ -2,10 +2,11 @@
 
 use crate::api::cluster::describe_cluster::{CONTROLLERS, authorized_operations, refuse_endpoint_type};
 use crate::api::{Close, RequestContext};
+use crate::shard::local_services::node_report;
 use corelog_base::ErrorCode;
 use corelog_metadata::features::METADATA_VERSION_CONTROLLER_REGISTRATION;
-use corelog_protocol::messages::DescribeClusterRequest;
-use corelog_protocol::messages::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
+use corelog_protocol::messages::extended::describe_cluster_request::DescribeClusterRequest;
+use corelog_protocol::messages::extended::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
 use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// Answers one request.
@@ -40,6 +41,7 @@ pub async fn handle(ctx: &RequestContext, request: DescribeClusterRequest) -> Re
         cluster_id: (&*ctx.shard.shared.identity.cluster_id).into(),
         controller_id: active.filter(|id| brokers.iter().any(|listed| listed.broker_id == *id)).unwrap_or(-1),
         brokers,
+        node_report: if request.include_node_report { node_report(&ctx.shard).await } else { Default::default() },
         cluster_authorized_operations: authorized_operations(ctx, &request),
         ..Default::default()
     })

@@ -2,8 +2,10 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
+use crate::shard::local_services::node_report;
 use crate::shard::log_dir_moves::{is_cordoned, logs_in_dirs};
-use crate::shard::{LogInDir, ShardIndex, remote};
+use crate::shard::{LogInDir, Shard, ShardIndex, remote};
+use bytes::Bytes;
 use corelog_base::ErrorCode;
 use corelog_base::local::join_all;
 use corelog_cluster::peer::before;
@@ -16,6 +18,7 @@ use corelog_ring::{clock, fs, runtime};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// metadata.version 4.3-IV0.
@@ -31,11 +34,8 @@ const SPACE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Result<DescribeLogDirsResponse, Close> {
     let shard = &ctx.shard;
-    let held = shard.placement.locations.hold().await;
-    let cores = (0..shard.shard_count()).map(ShardIndex);
-    let asked = cores.map(|core| shard.call(core, |owner| async move { logs_in_dirs(&owner) }));
-    let by_core: Vec<Vec<LogInDir>> = join_all(asked.collect()).await.into_iter().flatten().collect();
-    drop(held);
+    let wants_logs = request.topics.as_ref().is_none_or(|topics| !topics.is_empty());
+    let by_core = if wants_logs { logs_by_core(shard).await } else { Vec::new() };
     let dirs = &shard.shared.log_dirs;
     // Where the metadata cannot say it, nobody is told (`isCordonedLogDirsSupported`).
     let knows_cordons = shard.image().metadata_version() >= CORDONS_VERSION;
@@ -60,6 +60,7 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
         }));
     }
     let held_logs = if request.include_held_logs { remote::held_logs(shard, true).await } else { Vec::new() };
+    let node_report = if request.include_node_report { node_report(shard).await } else { Bytes::new() };
     let paths = shard.shared.config.log_dirs.clone();
     let is_large = by_core.iter().map(Vec::len).sum::<usize>()
         + request.topics.iter().flatten().map(|it| 1 + it.partitions.len()).sum::<usize>()
@@ -71,9 +72,16 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
             result.topics = topics_in(path, &logs, &wanted);
         }
         let held_logs = held_logs.iter().map(describe_held).collect();
-        DescribeLogDirsResponse { results, held_logs, ..DescribeLogDirsResponse::default() }
+        DescribeLogDirsResponse { results, held_logs, node_report, ..DescribeLogDirsResponse::default() }
     };
     Ok(if is_large { runtime::blocking_for_requests(list_logs).await } else { list_logs() })
+}
+
+async fn logs_by_core(shard: &Rc<Shard>) -> Vec<Vec<LogInDir>> {
+    let _held = shard.placement.locations.hold().await;
+    let cores = (0..shard.shard_count()).map(ShardIndex);
+    let asked = cores.map(|core| shard.call(core, |owner| async move { logs_in_dirs(&owner) }));
+    join_all(asked.collect()).await.into_iter().flatten().collect()
 }
 
 fn describe_held(log: &remote::HeldLog) -> HeldLog {

@@ -3,59 +3,68 @@
 import { get } from './api.js';
 import { chart } from './chart.js';
 import { badge, h, link, notice, parameters, patch, remember, select, tiles } from './dom.js';
-import { ago, byteRate, bytes, count, duration, micros, percent, short } from './format.js';
+import { ago, byteRate, bytes, count, duration, micros, percent, short, visible } from './format.js';
 import { Table } from './table.js';
 
 const SPANS = { 5: '5 minutes', 15: '15 minutes', 60: 'hour' };
 
-function problems({ health }) {
-  return [
-    ...health.failed_log_dirs.map((path) => `The log directory ${path} has failed. Its replicas are offline.`),
-    ...health.silent_cores.map((core) => `Core ${core} does not respond.`),
-    health.remote_storage?.error && `Tiered storage fails: ${health.remote_storage.error}`,
-    ...health.failed_services.filter(({ service }) => service !== 'tiered_storage').map(({ service, reason }) => `The service ${service} has failed: ${reason}`),
-    (health.membership ?? 'active') !== 'active' && `This node is ${health.membership.replace('_', ' ')}. Its view may be out of date.`,
-  ].filter(Boolean);
-}
-
 /** Commands stand between backticks. */
 const withCommands = (text) => text.split('`').map((part, index) => (index % 2 ? h('code', part) : part));
 
-export const warning = ({ problem, message, advice }) =>
-  notice([message, h('span.advice', withCommands(advice))], problem === 'other_cluster' ? 'bad' : 'warn');
+const TONES = { critical: 'bad', warning: 'warn', note: 'muted' };
 
-function shortages({ health, log_dirs: dirs }, user) {
-  const show = (text, tone) => notice([text, !user.controller && link('See what frees space.', 'disks')], tone);
-  const filling = dirs.filter(({ path, shortage }) => shortage && !health.full_log_dirs.includes(path));
-  return [
-    ...health.full_log_dirs.map((path) => show(`The log directory ${path} is full. Writes to it are rejected. `, 'bad')),
-    ...filling.map(({ path, shortage }) => show(`The log directory ${path} ${shortage}. `, 'warn')),
-  ];
+export const warning = ({ severity = 'warning', message, advice }) =>
+  notice([message, h('span.advice', withCommands(advice))], TONES[severity]);
+
+const finding = (found) => warning({
+  ...found,
+  message: [found.group != null && ['Group ', link(visible(found.group) || '(empty id)', 'group', { name: found.group }), ': '], visible(found.message)],
+});
+
+/** Returns a function that adds to nodes their rates since its previous call. */
+function nodeRateMeter() {
+  let previous = new Map();
+  return (nodes) => {
+    const rows = nodes.map((node) => {
+      const [now, before] = [node.counters, previous.get(node.id)];
+      const rate = (key) => (now?.uptime_ms > before?.uptime_ms && now[key] >= before[key]
+        ? ((now[key] - before[key]) * 1000) / (now.uptime_ms - before.uptime_ms) : null);
+      return { ...node, records: rate('records_in'), in: rate('bytes_in'), out: rate('bytes_out') };
+    });
+    previous = new Map(nodes.map((node) => [node.id, node.counters]));
+    return rows;
+  };
 }
 
-function summary(data, user) {
+function clusterState({ node, offline, under_replicated: underReplicated, brokers, diagnosis: { nodes, findings } }) {
+  const has = (severity) => findings.some((it) => it.severity === severity);
+  if (node?.health.status === 'unavailable') return badge('Unavailable', 'bad');
+  if (offline) return badge('Partitions offline', 'bad');
+  if (underReplicated || has('critical') || node?.health.status === 'degraded' || brokers.some((it) => it.state !== 'Active')) return badge('Degraded', 'warn');
+  if (has('warning')) return badge('Needs attention', 'warn');
+  return node && (nodes.some((it) => it.state === 'unknown') ? badge('Brokers not checked', 'muted') : badge('Healthy', 'good'));
+}
+
+function summary(data, nodes, user) {
   const { node, brokers, offline, under_replicated: underReplicated } = data;
   const active = brokers.filter((broker) => broker.state === 'Active').length;
-  let state = node && badge('Healthy', 'good');
-  if (node?.health.warnings.length || data.broker_problems.length) state = badge('Needs attention', 'warn');
-  if (underReplicated || active < brokers.length || node?.health.status === 'degraded') state = badge('Degraded', 'warn');
-  if (offline) state = badge('Partitions offline', 'bad');
-  if (node?.health.status === 'unavailable') state = badge('Unavailable', 'bad');
   const unhealthy = (number) => (number && !user.controller ? link(count(number), 'topics', { unhealthy: 1 }) : count(number));
   const controller = node?.health.active_controller == null ? '–' : `Node ${node.health.active_controller}`;
   const about = node && ` · corelog ${node.version} · up ${duration(node.uptime_ms)}`;
+  const total = (key, format) => {
+    const [all, known] = [nodes.filter((it) => it.is_broker), nodes.filter((it) => it.is_broker && it[key] != null)];
+    if (!known.length) return '–';
+    return [format(known.reduce((sum, it) => sum + it[key], 0)), known.length < all.length && h('small', `of ${known.length} in ${all.length} brokers`)];
+  };
   return [
-    h('div.bar', h('h1', 'Overview'), state, h('span.muted', `Cluster ${data.cluster_id}`, about)),
-    node && problems(node).map((text) => notice(text, 'bad')),
-    node && shortages(node, user),
-    data.broker_problems.map(({ message, is_unknown: isUnknown }) =>
-      notice([message, ' ', isUnknown ? 'Its state is unknown.' : link('See the disks.', 'disks')])),
-    node?.health.warnings.map(warning),
+    h('div.bar', h('h1', 'Overview'), clusterState(data), h('span.muted', `Cluster ${data.cluster_id}`, about)),
+    data.diagnosis.findings.filter((it) => it.severity !== 'note').map(finding),
     tiles(
       ['Active brokers', `${active} of ${brokers.length}`, active < brokers.length && 'warn'],
       ['Active controller', user.member || user.controller ? controller : 'This node'],
       ['Topics', count(data.topics)],
       ['Partitions', count(data.partitions)],
+      ...(node && !user.controller ? [['Records/s', total('records', short)], ['In', total('in', byteRate)], ['Out', total('out', byteRate)]] : []),
       ...(node?.health.remote_storage ? [['Waiting for upload', bytes(node.health.remote_storage.copy_lag_bytes)]] : []),
       ['Under-replicated', unhealthy(underReplicated), underReplicated && 'warn'],
       ['Offline partitions', unhealthy(offline), offline && 'bad']),
@@ -70,6 +79,8 @@ const brokerTable = (user) => new Table({ name: 'brokers', empty: 'No broker is 
   ['rack', 'Rack', 'wide'],
   ['leaders', 'Leaders', 'number', count],
   ['replicas', 'Replicas', 'number', count],
+  ['in', 'In', 'number.wide', byteRate],
+  ['out', 'Out', 'number.wide', byteRate],
 ] });
 
 const VOTER_STATES = { leader: ['Leader', 'good'], follower: ['Follower', 'good'], silent: ['Not fetching', 'bad'], replaced: ['Disk replaced', 'bad'] };
@@ -87,7 +98,7 @@ export const usedPercent = ({ free, total }) => (total ? 100 - (free / total) * 
 export const usage = (used) => [h('meter.wide', { value: used, max: 100, low: 80, high: 90, optimum: 0, 'aria-label': 'Used' }), percent(used)];
 
 const diskTable = () => new Table({ name: 'disks', empty: 'No log directory is online.', columns: [
-  ['path', 'Directory', 'text'], ['used', 'Disk used', '', usage], ['free', 'Free', 'number', bytes], ['total', 'Total', 'number.wide', bytes],
+  ['node', 'Node'], ['path', 'Directory', 'text'], ['used', 'Disk used', '', usage], ['free', 'Free', 'number', bytes], ['total', 'Total', 'number.wide', bytes],
 ] });
 
 const millis = (ms) => micros(ms && ms * 1000);
@@ -123,6 +134,7 @@ export function overview(user) {
   }
   const span = select('Last', SPANS, null, (minutes) => { remember({ minutes }); draw(); });
   const [top, brokers, voters, disks] = [h('div'), brokerTable(user), voterTable(), diskTable()];
+  const [notes, withRates] = [h('section'), nodeRateMeter()];
   const quorum = h('section', h('h2', 'Metadata quorum'), voters.node);
   const activity = h('section', h('div.bar', h('h2', `Node ${user.node}`), span), h('div.charts', charts.map((chart) => chart.node)));
   const storage = h('section', h('h2', 'Log directories'), disks.node);
@@ -130,17 +142,25 @@ export function overview(user) {
   const cores = h('section', h('div.bar', h('h2', 'Stalls in the last hour'), stallCount), stalls.node);
   return {
     title: 'Overview',
-    body: [top, activity, h('h2', 'Brokers'), brokers.node, quorum, storage, cores],
+    body: [top, h('h2', 'Brokers'), brokers.node, storage, notes, activity, quorum, cores],
     load: () => get('overview'),
     show(data) {
-      patch(top, summary(data, user));
-      const isUnknown = ({ id }) => data.broker_problems.some((it) => it.broker === id && it.is_unknown);
-      brokers.show(data.brokers.map((broker) => (isUnknown(broker) ? { ...broker, state: 'Unknown' } : broker)));
+      const nodes = withRates(data.diagnosis.nodes);
+      patch(top, summary(data, nodes, user));
+      const noted = data.diagnosis.findings.filter((it) => it.severity === 'note');
+      patch(notes, noted.length > 0 && [h('h2', 'Notes'), noted.map(finding)]);
+      brokers.show(data.brokers.map((broker) => {
+        const node = nodes.find((it) => it.id === broker.id);
+        const checked = broker.state === 'Active' && { unknown: 'Unknown', degraded: 'Degraded' }[node?.state];
+        return { ...broker, in: node?.in, out: node?.out, state: checked || broker.state };
+      }));
       activity.hidden = storage.hidden = cores.hidden = !data.node;
       quorum.hidden = data.node?.health.voters === undefined;
       if (!data.node) return;
       voters.show(data.node.health.voters ?? []);
-      disks.show(data.node.log_dirs.map((dir) => ({ ...dir, used: usedPercent(dir) })));
+      const dirs = user.controller ? data.node.log_dirs.map((dir) => ({ ...dir, node: user.node }))
+        : nodes.flatMap((node) => node.disks.filter((dir) => dir.total).map((dir) => ({ ...dir, node: node.id })));
+      disks.show(dirs.map((dir) => ({ ...dir, used: usedPercent(dir) })));
       stallCount.textContent = `${count(data.node.stalls.count)} of 100 ms or more since the node started`;
       stalls.show(data.node.stalls.longest);
       history = data.node.history;

@@ -17,7 +17,7 @@ function rateMeter() {
       return now == null || before == null || now < before || at <= previousAt ? null : (Number(now - before) * 1000) / (at - previousAt);
     };
     const rows = topics.map((topic) =>
-      ({ ...topic, records: big(topic.records), rate: rate(topic, 'end'), in: rate(topic, 'bytes_in'), out: rate(topic, 'bytes_out') }));
+      ({ ...topic, records: big(topic.records), lag: big(topic.lag), rate: rate(topic, 'end'), in: rate(topic, 'bytes_in'), out: rate(topic, 'bytes_out') }));
     [previous, previousAt] = [new Map(topics.map((topic) => [topic.name, topic])), at];
     return rows;
   };
@@ -57,6 +57,7 @@ function retention(ms, { retention_bytes: size }) {
 
 export function topics(user) {
   const withRates = rateMeter();
+  const incomplete = h('p.muted', { hidden: true }, 'Not all groups are read, so their number and their lag may be higher.');
   let rows = [];
   function draw() {
     const { internal, unhealthy } = parameters();
@@ -70,6 +71,8 @@ export function topics(user) {
     ['replicas', 'Replicas', 'number.wide'],
     ['policy', 'Policy', 'wide'],
     ['retention_ms', 'Retention', 'number.wide', retention],
+    ['groups', 'Groups', 'number.wide', (groups, { name }) => (groups ? link(count(groups), 'topic-groups', { name }) : dimmed(count)(groups))],
+    ['lag', 'Largest lag', 'number.wide', (lag, { groups }) => (groups && lag == null ? h('span.warn', 'Unknown') : dimmed(count)(lag))],
     ['records', 'Records', 'number.wide', dimmed(count)],
     ['size', 'Size', 'number', dimmed(bytes)],
     ['rate', 'Records/s', 'number', dimmed(short)],
@@ -79,9 +82,10 @@ export function topics(user) {
   return {
     title: 'Topics',
     heading: h('div.bar', h('h1', 'Topics'), user.changes && button('Create topic', createTopic, { class: 'primary' })),
-    body: table.node,
+    body: [table.node, incomplete],
     load: () => get('topics'),
     show(data) {
+      incomplete.hidden = data.has_all_groups;
       rows = withRates(data.topics, data.at);
       draw();
     },

@@ -1,241 +1,166 @@
-//! Why a group stands still. It uses only Kafka's requests, so it works with Java brokers too.
+//! What is wrong in the whole cluster: the one source of the overview, `corelog doctor` and `corelog top`.
 
-use super::groups::{Group, Position};
-use super::members::Member;
-use super::{Caller, transactions};
-use crate::admin::console::partitions::{EARLIEST, Survey};
-use crate::admin::console::records::Reader;
+use super::Caller;
+use super::findings::{self, Finding, Severity};
+use super::group_diagnosis::STANDING_MS;
+use super::group_lags::{GroupLag, GroupLags};
+use super::groups::{Group, read_offsets, topics_of};
+use super::nodes::{self, NodeView, State};
+use crate::admin::console::partitions::{Detail, Survey};
+use crate::admin::health;
 use corelog_base::BrokerId;
-use corelog_config::topic;
-use corelog_record::batches;
-use corelog_ring::runtime;
+use corelog_base::local::join_all;
+use corelog_cluster::peer::before;
+use corelog_metadata::PartitionRegistration;
+use corelog_ring::clock;
 use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use corelog_server::local::Permissions;
+use futures_lite::future::zip;
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// So many partitions with the largest lag are read at the group's offset.
-const PARTITIONS_READ_MAX: usize = 8;
-/// The first batch comes whole.
-const READ_BYTES: i32 = 4096;
-/// For all reads. What is not read by then stays without a cause.
-const READ_TIMEOUT: Duration = Duration::from_millis(800);
-/// Three of the clients' default intervals between commits.
-const STANDING_MS: i64 = 15_000;
-const REJOINS_MIN: usize = 3;
-/// Records are at risk in the last tenth of their retention.
-const RETENTION_LEFT_PART: i64 = 10;
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(4);
+/// So many groups with members are examined, and so many without.
+const GROUPS_EXAMINED_MAX: usize = 6;
+const FINDINGS_MAX: usize = 100;
 
-/// What lies at a group's offset.
-#[derive(Clone, Copy)]
-enum Next {
-    /// It was not read.
-    Unknown,
-    Deleted {
-        count: i64,
-    },
-    OnlyMarkers,
-    /// With the producer, if they are of an open transaction.
-    Records {
-        age_ms: i64,
-        open_producer: Option<i64>,
-    },
+#[derive(Serialize)]
+pub(super) struct Diagnosis {
+    /// Empty for a user who may not describe the cluster.
+    nodes: Vec<NodeView>,
+    /// The most urgent first.
+    findings: Vec<Finding>,
+    /// If a group is behind: after so long, another diagnosis can tell whether it stands still.
+    ask_again_ms: Option<i64>,
 }
 
-struct Lagging<'a> {
-    position: &'a Position,
-    next: Next,
-    standing_ms: i64,
+pub(in crate::admin::console) async fn diagnose_for_command(caller: &Caller<'_>) -> Value {
+    json!(diagnose(caller, COMMAND_TIMEOUT).await)
 }
 
-/// The first finding of each kind.
-#[derive(Default)]
-struct Findings(Vec<Value>);
-
-impl Findings {
-    fn add(&mut self, problem: &str, message: String, advice: &str) {
-        if self.0.iter().all(|it| it["problem"] != problem) {
-            self.0.push(json!({ "problem": problem, "message": message, "advice": advice }));
+/// What has not answered within `timeout` is reported as unknown.
+pub(super) async fn diagnose(caller: &Caller<'_>, timeout: Duration) -> Diagnosis {
+    let deadline = clock::mono().plus(timeout);
+    let of_nodes = async {
+        if !caller.permissions.allow(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
+            return (Vec::new(), Vec::new());
         }
-    }
-}
-
-/// `members` is `None` if they are unknown. `lag` is the group's.
-pub(super) async fn diagnose(
-    caller: &Caller<'_>,
-    group: &Group,
-    members: Option<&[Member]>,
-    survey: &Survey,
-    lag: Option<i64>,
-) -> Value {
-    let (positions, now) = (group.offsets.as_deref().unwrap_or_default(), caller.node.now().wall);
-    let mut lagging = most_lagging(positions, survey);
-    let read_all = async {
-        let _turn = caller.console.reading.lock().await;
-        for it in lagging.iter_mut().filter(|_| !group.is_share_group()) {
-            it.next = read_next(caller, it.position).await.unwrap_or(Next::Unknown);
+        let (mut nodes, (_, health)) =
+            zip(nodes::examine_all(caller, deadline), health::report(&caller.console.admin)).await;
+        let mut found = Vec::from_iter(of_quorum(caller, &health).into_iter().chain(findings::of_cluster(&health)));
+        if nodes.iter().any(|it| it.state == State::Unknown && it.findings.is_empty()) {
+            let message = "A controller cannot ask the brokers for their state, disks and groups.";
+            found.push(Finding::new(Severity::Note, "not_checked", message, "Ask a broker."));
         }
+        found.extend(nodes.iter_mut().flat_map(|node| std::mem::take(&mut node.findings)));
+        (nodes, found)
     };
-    futures_lite::future::or(read_all, runtime::sleep(READ_TIMEOUT)).await;
-    let (rejoined, has_lag_grown, samples) = {
-        let mut histories = caller.console.group_histories.borrow_mut();
-        let history = histories.of((caller.principal().to_string(), group.listed.group_id.as_str()));
-        history.add_lag(now, lag);
-        members.inspect(|members| {
-            history.add_members(now, members.iter().map(|it| (it.id.as_str(), it.client_and_host())))
-        });
-        let offsets = Vec::from_iter(
-            lagging.iter().map(|it| (it.position.topic.id, it.position.partition, it.position.progress.offset())),
-        );
-        lagging.iter_mut().zip(history.standing_ms(now, &offsets)).for_each(|(it, ms)| it.standing_ms = ms);
-        (history.most_rejoined(), history.has_lag_grown(STANDING_MS), history.samples.clone())
+    let of_data = async {
+        let (permissions, server) = (caller.permissions.clone(), caller.bootstrap_server());
+        let found = caller.compute(move || of_partitions(&permissions, &server)).await;
+        (found, before(deadline, of_groups(caller, timeout / 2)).await.flatten())
     };
-    let mut findings = Findings::default();
-    if let Some(it) =
-        positions.iter().find(|it| it.topic.partition(it.partition).is_some_and(|it| it.leader == BrokerId::NONE))
-    {
-        findings.add(
-            "no_leader",
-            format!("{} has no leader.", it.name()),
-            "The overview shows which brokers are down.",
-        );
-    }
-    if let Some((client, count)) = rejoined.filter(|(_, count)| *count >= REJOINS_MIN) {
-        let advice = "Check its log for crashes. If its processing takes longer than `max.poll.interval.ms`, lower `max.poll.records`.";
-        findings.add(
-            "rebalances",
-            format!("The group keeps rebalancing: {client} has joined again {count} times in five minutes."),
-            advice,
-        );
-    }
-    for it in &lagging {
-        examine(caller, it, members, &mut findings).await;
-    }
-    let is_moving = lagging.iter().any(|it| it.standing_ms < STANDING_MS);
-    if let Some((client, rate)) =
-        members.filter(|_| has_lag_grown && is_moving).and_then(|members| quota(caller, members))
-    {
-        let message =
-            format!("The lag grows, and a quota lets client {client} read {rate} bytes per second from each broker.");
-        findings.add("quota", message, "If the client is throttled, raise its `consumer_byte_rate`.");
-    }
-    let is_complete = lagging.len() < PARTITIONS_READ_MAX;
-    let has_only_markers =
-        is_complete && !lagging.is_empty() && lagging.iter().all(|it| matches!(it.next, Next::OnlyMarkers));
-    let ages =
-        lagging.iter().filter_map(|it| if let Next::Records { age_ms, .. } = it.next { Some(age_ms) } else { None });
-    let (time, lags): (Vec<_>, Vec<_>) = samples.into_iter().unzip();
-    json!({ "findings": findings.0, "lag_ms": ages.max(), "has_only_markers": has_only_markers, "history": { "time": time, "lag": lags } })
+    let ((nodes, mut findings), (of_partitions, of_groups)) = zip(of_nodes, of_data).await;
+    let (of_groups, is_undecided) =
+        of_groups.unwrap_or_else(|| (vec![groups_unchecked("The groups were not read in time.")], false));
+    findings.extend(of_partitions.into_iter().chain(of_groups));
+    findings.sort_by_key(|it| it.severity);
+    findings.truncate(FINDINGS_MAX);
+    Diagnosis { nodes, findings, ask_again_ms: is_undecided.then_some(STANDING_MS) }
 }
 
-fn most_lagging<'a>(positions: &'a [Position], survey: &Survey) -> Vec<Lagging<'a>> {
-    let lag = |it: &Position| {
-        let state = survey.get(it.topic.id, it.partition);
-        // Without a commit all records may be unread, unless they are known to be gone.
-        it.progress.lag(state.end).or_else(|| Some(state.end? - state.start.unwrap_or(0))).unwrap_or(0)
+fn groups_unchecked(message: &str) -> Finding {
+    Finding::new(Severity::Note, "not_checked", message, "A group's own page in the console says why it stands still.")
+}
+
+fn of_quorum(caller: &Caller<'_>, health: &Value) -> Option<Finding> {
+    let is_in_cluster = caller.node.is_member() || caller.node.is_controller();
+    (is_in_cluster && health["active_controller"].is_null()).then(|| {
+        let message = format!("Node {} knows no active controller, so no leader can be elected.", caller.node_id());
+        Finding::new(Severity::Critical, "no_controller", message, "Start a majority of the controllers.")
+    })
+}
+
+fn of_partitions(permissions: &Permissions, server: &str) -> Vec<Finding> {
+    let find = |severity, problem, what: &str, flag: &str, is_affected: fn(&PartitionRegistration) -> bool| {
+        let all = permissions.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let mut affected = all.filter(|(_, (_, partition))| is_affected(partition));
+        let (topic, (index, _)) = affected.next()?;
+        let message = format!("{} partition(s) {what}, such as {}-{index}.", affected.count() + 1, topic.name);
+        let advice = format!(
+            "Start or repair their brokers, which `corelog topics --bootstrap-server {server} --describe {flag}` shows."
+        );
+        Some(Finding::new(severity, problem, message, &advice))
     };
-    let mut lagging = Vec::from_iter(
-        positions.iter().enumerate().map(|(index, it)| (Reverse(lag(it)), index)).filter(|(lag, _)| lag.0 > 0),
+    let offline = find(Severity::Critical, "partitions_offline", "have no leader", "--unavailable-partitions", |it| {
+        it.leader == BrokerId::NONE
+    });
+    let behind = find(
+        Severity::Warning,
+        "under_replicated",
+        "have a replica out of sync",
+        "--under-replicated-partitions",
+        |it| it.isr.len() + it.adding_replicas.len() < it.replicas.len(),
     );
-    if lagging.len() > PARTITIONS_READ_MAX {
-        lagging.select_nth_unstable(PARTITIONS_READ_MAX);
-        lagging.truncate(PARTITIONS_READ_MAX);
-    }
-    lagging.sort_unstable();
-    lagging
-        .into_iter()
-        .map(|(_, index)| Lagging { position: &positions[index], next: Next::Unknown, standing_ms: 0 })
-        .collect()
+    offline.into_iter().chain(behind).collect()
 }
 
-async fn read_next(caller: &Caller<'_>, position: &Position) -> Option<Next> {
-    let (offset, reader) =
-        (position.progress.offset()?, Reader::new(caller, &position.topic, position.partition).ok()?);
-    let start = reader.offset_at(EARLIEST).await.ok()?;
-    if offset < start {
-        return Some(Next::Deleted { count: start - offset });
+/// With whether a group is behind without a cause so far. `None` while the lags are not read.
+async fn of_groups(caller: &Caller<'_>, wait: Duration) -> Option<(Vec<Finding>, bool)> {
+    if caller.node.is_controller() {
+        return Some((Vec::new(), false));
     }
-    caller.permissions.allow(Operation::Read, ResourceType::Topic, &position.topic.name).then_some(())?;
-    let (fetched, _) = reader.fetch(offset, READ_BYTES, false).await.ok()?;
-    let headers = || batches(&fetched.records).flatten().map(|batch| batch.header());
-    let Some(first) = headers().find(|it| !it.is_control() && it.count() > 0) else {
-        return headers().last().filter(|it| it.next_offset() >= fetched.high_watermark).map(|_| Next::OnlyMarkers);
+    let (lags, permissions) = (caller.console.group_lags.get(caller, wait).await?, caller.permissions.clone());
+    let mut found = Vec::from_iter((!lags.is_complete).then(|| groups_unchecked("Not all groups could be read.")));
+    let (mut groups, left_out) = caller.compute(move || suspects(&lags, &permissions)).await;
+    if left_out > 0 {
+        found.push(groups_unchecked(&format!(
+            "{left_out} further group(s) have a lag at an offset that does not move."
+        )));
+    }
+    let read = async |group: &mut Group| {
+        read_offsets(caller, std::slice::from_mut(group), None).await.ok()?;
+        group.read_members(caller).await.ok()
     };
-    let is_open = first.is_transactional() && first.base_offset() >= fetched.last_stable_offset;
-    let age_ms = caller.node.now().wall.0.saturating_sub(first.max_timestamp().0).max(0);
-    (first.max_timestamp().0 >= 0)
-        .then_some(Next::Records { age_ms, open_producer: is_open.then_some(first.producer_id().0) })
-}
-
-async fn examine(caller: &Caller<'_>, lagging: &Lagging<'_>, members: Option<&[Member]>, findings: &mut Findings) {
-    let Lagging { position, next, standing_ms } = *lagging;
-    let (name, is_standing) = (position.name(), standing_ms >= STANDING_MS);
-    match next {
-        Next::OnlyMarkers => return,
-        Next::Deleted { count } => {
-            let advice = "Its consumers go on as `auto.offset.reset` says.";
-            findings.add(
-                "records_deleted",
-                format!("{count} offset(s) of {name} were deleted before the group read them."),
-                advice,
-            );
-        }
-        Next::Records { age_ms, open_producer: Some(producer) } if is_standing || age_ms >= STANDING_MS => {
-            let id = transactions::id_of(caller, producer)
-                .await
-                .map_or_else(String::new, |id| format!(", with the transactional id {id}"));
-            let message = format!(
-                "Consumers with read_committed wait in {name} for an open transaction of producer {producer}{id}."
-            );
-            let advice = "It ends when that producer commits or restarts, or at its timeout. After that, try `corelog transactions find-hanging`.";
-            return findings.add("open_transaction", message, advice);
-        }
-        Next::Records { age_ms, .. } => {
-            if retention_ms(caller, &position.topic.name).is_some_and(|ms| age_ms >= ms - ms / RETENTION_LEFT_PART) {
-                let message = format!("Retention is about to delete records of {name} that the group has not read.");
-                findings.add("retention", message, "Raise the topic's `retention.ms` until the group has caught up.");
-            }
-        }
-        Next::Unknown => {}
+    let members = join_all(groups.iter_mut().map(|group| Box::pin(read(group))).collect()).await;
+    let survey = Survey::take(caller, topics_of(&groups), Detail::EndOffsets).await;
+    let diagnoses = groups
+        .iter()
+        .zip(&members)
+        .map(|(group, members)| Box::pin(group.diagnose(caller, members.as_deref(), &survey)));
+    let (diagnoses, mut is_undecided) = (join_all(diagnoses.collect()).await, false);
+    for (group, diagnosis) in groups.iter().zip(diagnoses) {
+        is_undecided |= diagnosis.is_undecided;
+        // Most clusters have groups that nobody uses any more, which must not hide a real warning.
+        let severity = if group.listed.group_state == "Empty" { Severity::Note } else { Severity::Warning };
+        let id = group.listed.group_id.to_string();
+        found.extend(diagnosis.findings.into_iter().map(|it| Finding { severity, group: Some(id.clone()), ..it }));
     }
-    let Some(members) = members else { return };
-    let has_partition = |it: &&Member| {
-        it.partitions.iter().any(|(topic, all)| **topic == *position.topic.name && all.contains(&position.partition))
-    };
-    // Consumers that assign their partitions themselves commit without being members.
-    let is_unread = is_standing || matches!(next, Next::Records { age_ms: STANDING_MS.., .. });
-    match members.iter().find(has_partition) {
-        None if members.is_empty() && is_unread => {
-            findings.add(
-                "no_members",
-                format!("The group has no members, and {name} has unread records."),
-                "Start its application, or check that it can connect.",
-            );
-        }
-        Some(member) if is_standing => {
-            let message = format!(
-                "{} has committed nothing in {name} for at least {} s.",
-                member.client_and_host(),
-                standing_ms / 1000
-            );
-            findings.add("no_commits", message, "Check its log. It may fail on the record at its committed offset.");
-        }
-        _ => {}
-    }
+    Some((found, is_undecided))
 }
 
-fn retention_ms(caller: &Caller<'_>, name: &str) -> Option<i64> {
-    let config = topic::resolve(caller.image.topic_overrides(name), &caller.node.live().topic_defaults);
-    let is_visible = caller.permissions.allow(Operation::DescribeConfigs, ResourceType::Topic, name);
-    (is_visible && config.cleanup_delete && config.retention_ms >= 0).then_some(config.retention_ms)
-}
-
-/// Of a member's client id. A coordinator does not tell its members' users.
-fn quota(caller: &Caller<'_>, members: &[Member]) -> Option<(String, f64)> {
-    caller.permissions.allow(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME).then_some(())?;
-    let of = |name: Option<String>| {
-        caller.image.client_quota(&BTreeMap::from([("client-id".to_owned(), name)]), "consumer_byte_rate")
+/// The user's groups that are likeliest to stand still, and the number of others that do.
+fn suspects(lags: &GroupLags, permissions: &Permissions) -> (Vec<Group>, usize) {
+    let urgency = |group: &GroupLag| {
+        permissions.allow(Operation::Describe, ResourceType::Group, &group.listed.group_id).then_some(())?;
+        let visible =
+            || group.topics.iter().filter(|(name, _)| permissions.describe_topic(name)).map(|(_, total)| total);
+        let lag: i128 = visible().map(|total| total.known + total.unknown_partitions as i128).sum();
+        // A consumer that fails before its first commit has no offsets.
+        let has_never_committed =
+            group.topics.is_empty() && group.listed.group_state != "Empty" && group.listed.protocol_type == "consumer";
+        // Time first would favour the marker at the end of every idle transactional topic.
+        let is_standing = group.standing_ms >= STANDING_MS;
+        (lag > 0 || has_never_committed).then_some(Reverse((is_standing, lag)))
     };
-    members.iter().find_map(|it| Some((it.client.to_string(), of(Some(it.client.to_string())).or_else(|| of(None))?)))
+    let mut ranked = Vec::from_iter(lags.groups.iter().filter_map(|group| Some((urgency(group)?, group))));
+    ranked.sort_by_key(|(urgency, _)| *urgency);
+    let (empty, active): (Vec<_>, Vec<_>) =
+        ranked.into_iter().map(|(_, group)| group).partition(|it| it.listed.group_state == "Empty");
+    let left_out = [&active, &empty].into_iter().flat_map(|it| it.iter().skip(GROUPS_EXAMINED_MAX));
+    let examined = [&active, &empty].into_iter().flat_map(|it| it.iter().take(GROUPS_EXAMINED_MAX));
+    let examined = examined.map(|it| Group::new(it.listed.clone(), it.coordinator)).collect();
+    (examined, left_out.filter(|it| it.standing_ms >= STANDING_MS).count())
 }

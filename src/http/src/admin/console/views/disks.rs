@@ -1,49 +1,55 @@
 //! The log directories of all brokers.
 
+use super::nodes::ask_broker;
 use super::{Caller, Error, Result};
 use corelog_base::local::join_all;
 use corelog_base::{BrokerId, ErrorCode};
-use corelog_cluster::health::disk_space::{Remedies, Shortage, TopicUsage};
+use corelog_cluster::health::disk_space::{Remedies, TopicUsage};
 use corelog_protocol::ApiKey;
 use corelog_protocol::messages::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use corelog_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use corelog_ring::{fs, runtime};
 use corelog_security::acl::Operation;
 use corelog_server::local::Permissions;
-use futures_lite::future::or;
+use serde::Serialize;
 use serde_json::{Value, json};
-use std::path::Path;
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-const OVERVIEW_TIMEOUT: Duration = Duration::from_millis(800);
+/// A log directory without its logs.
+#[derive(Serialize)]
+pub(super) struct LogDir {
+    pub path: String,
+    pub is_offline: bool,
+    pub free: Option<u64>,
+    pub total: Option<u64>,
+}
+
+impl LogDir {
+    pub fn new(path: &str, error_code: i16, free_bytes: i64, total_bytes: i64) -> Self {
+        let known = |bytes: i64| bytes.try_into().ok().filter(|_| error_code == 0);
+        Self { path: path.into(), is_offline: error_code != 0, free: known(free_bytes), total: known(total_bytes) }
+    }
+}
 
 pub(super) async fn list(caller: &Caller<'_>) -> Result<Value> {
     caller.require_cluster(ApiKey::DescribeLogDirs, Operation::Describe)?;
     let brokers = Vec::from_iter(caller.image.brokers().map(|broker| broker.id));
-    let responses = join_all(brokers.iter().map(|id| Box::pin(log_dirs(caller, *id, None))).collect()).await;
-    let (node_id, own_shortages) = (caller.node_id(), caller.node.monitor().disk_shortages().await);
+    let read =
+        async |id| Ok::<_, Error>((log_dirs(caller, id, None).await?, ask_broker(caller, id).await?.shortages()));
+    let responses = join_all(brokers.iter().map(|id| Box::pin(read(*id))).collect()).await;
     let (permissions, config) = (caller.permissions.clone(), caller.node.shared().config.clone());
     let render = move || {
-        let with_advice = |broker, dir: &DescribeLogDirsResult| {
-            let mut disk = describe(broker, dir);
-            // Other brokers tell only their free space.
-            let own = own_shortages
-                .iter()
-                .find(|(_, path)| broker == node_id && fs::absolute(path) == Path::new(&*dir.log_dir));
-            let by_space = || Shortage::of_space(disk["free"].as_u64()?, disk["total"].as_u64()?);
-            if let Some(shortage) = own.map(|(shortage, _)| *shortage).or_else(by_space) {
-                let remedies = Remedies { image: permissions.image(), config: &config, broker };
-                disk["state"] = if shortage == Shortage::Full { "Full" } else { "Low on space" }.into();
-                disk["shortage"] = shortage.describe().into();
-                disk["advice"] = advice(&remedies, &permissions, dir).into();
-            }
-            disk
-        };
         let (mut disks, mut warnings) = (Vec::new(), Vec::new());
-        for (broker, dirs) in brokers.into_iter().zip(responses) {
-            match dirs {
-                Ok(dirs) => disks.extend(dirs.iter().map(|dir| with_advice(broker, dir))),
-                Err(error) => warnings.push(error.message),
+        for (broker, response) in brokers.into_iter().zip(responses) {
+            let (dirs, shortages) = response.map_err(|error| warnings.push(error.message)).unwrap_or_default();
+            for dir in &dirs {
+                let mut disk = describe(broker, dir);
+                if let Some(shortage) = shortages.iter().find(|it| it.path == *dir.log_dir) {
+                    let remedies = Remedies { image: permissions.image(), config: &config, broker };
+                    disk["state"] = if shortage.is_full { "Full" } else { "Low on space" }.into();
+                    disk["shortage"] = shortage.state.clone().into();
+                    disk["advice"] = advice(&remedies, &permissions, dir).into();
+                }
+                disks.push(disk);
             }
         }
         json!({ "disks": disks, "warnings": warnings })
@@ -51,26 +57,15 @@ pub(super) async fn list(caller: &Caller<'_>) -> Result<Value> {
     Ok(caller.compute(render).await)
 }
 
-/// What is wrong with the disks of the other brokers that are not fenced. Those that do not answer in time are unknown.
-pub(super) async fn problems_of_others(caller: &Caller<'_>) -> Vec<Value> {
-    let others = caller.image.live_brokers().map(|broker| broker.id).filter(|id| *id != caller.node_id());
-    let examine = async |broker: BrokerId| {
-        let timeout = async {
-            runtime::sleep(OVERVIEW_TIMEOUT).await;
-            Err(Error::unavailable(format!("Broker {} did not respond in time.", broker.0)))
-        };
-        let dirs = match or(log_dirs(caller, broker, Some(Vec::new())), timeout).await {
-            Ok(dirs) => dirs,
-            Err(error) => return vec![json!({ "broker": broker.0, "is_unknown": true, "message": error.message })],
-        };
-        Vec::from_iter(dirs.iter().filter_map(|dir| {
-            let by_space = || Shortage::of_space(dir.usable_bytes.try_into().ok()?, dir.total_bytes.try_into().ok()?);
-            let state = if dir.error_code != 0 { "is offline".into() } else { by_space()?.describe() };
-            let message = format!("The log directory {} of broker {} {state}.", dir.log_dir, broker.0);
-            Some(json!({ "broker": broker.0, "is_unknown": false, "message": message }))
-        }))
+/// What frees space in each log directory of a broker, by path.
+pub(super) async fn remedies(caller: &Caller<'_>, broker: BrokerId) -> Result<BTreeMap<String, String>> {
+    let dirs = log_dirs(caller, broker, None).await?;
+    let (permissions, config) = (caller.permissions.clone(), caller.node.shared().config.clone());
+    let choose = move || {
+        let remedies = Remedies { image: permissions.image(), config: &config, broker };
+        dirs.iter().map(|dir| (dir.log_dir.to_string(), advice(&remedies, &permissions, dir))).collect()
     };
-    join_all(others.map(|broker| Box::pin(examine(broker))).collect()).await.concat()
+    Ok(caller.compute(choose).await)
 }
 
 /// With the logs of `topics`, or of all. The user may describe the cluster.

@@ -1,8 +1,8 @@
 //! Groups of every type and their lag, from their coordinators.
 
 use super::changes::outcome;
-use super::diagnosis::diagnose;
 use super::form::Form;
+use super::group_diagnosis::{GroupDiagnosis, diagnose};
 use super::lag::{Progress, Total};
 use super::members::{self, Member};
 use super::{Caller, Error, Result, exact};
@@ -11,24 +11,26 @@ use corelog_base::local::join_all;
 use corelog_base::topic::GROUP_METADATA_TOPIC;
 use corelog_base::{BrokerId, ErrorCode, Uuid, java_hash};
 use corelog_metadata::image::TopicImage;
-use corelog_protocol::ApiKey;
 use corelog_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use corelog_protocol::messages::list_groups_response::ListedGroup;
 use corelog_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use corelog_protocol::messages::{
     DeleteGroupsRequest, DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest,
 };
+use corelog_protocol::{ApiKey, Str};
 use corelog_ring::runtime;
 use corelog_security::acl::{Operation, ResourceType};
 use http::StatusCode;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 /// Groups in one list. The filter finds the others.
 const GROUPS_MAX: usize = 1000;
 /// Groups that are asked whether they have offsets in a topic.
 const TOPIC_GROUPS_MAX: usize = 5000;
+/// Groups in one request for offsets. Their coordinator serves its clients in between.
+pub(super) const GROUPS_AT_ONCE: usize = 32;
 
 pub(super) struct Group {
     pub listed: ListedGroup,
@@ -52,6 +54,23 @@ impl Position {
 }
 
 impl Group {
+    pub fn new(listed: ListedGroup, coordinator: BrokerId) -> Self {
+        Self { listed, coordinator, offsets: None, has_assignments: false }
+    }
+
+    /// Also adds the partitions that they have without a commit.
+    pub async fn read_members(&mut self, caller: &Caller<'_>) -> Result<Vec<Member>> {
+        let members = members::describe(caller, self.coordinator, &self.listed).await?;
+        self.add_assignments(caller, &members, None);
+        Ok(members)
+    }
+
+    /// `survey` has its topics.
+    pub async fn diagnose(&self, caller: &Caller<'_>, members: Option<&[Member]>, survey: &Survey) -> GroupDiagnosis {
+        let lag = total_lag(self, survey).1.and_then(|lag| lag.try_into().ok());
+        diagnose(caller, self, members, survey, lag).await
+    }
+
     /// Without its offsets.
     pub async fn find(caller: &Caller<'_>, id: &str) -> Result<Self> {
         caller.require(ApiKey::DescribeGroups, Operation::Describe, ResourceType::Group, id)?;
@@ -84,9 +103,7 @@ impl Group {
 pub(super) async fn list(caller: &Caller<'_>, filter: String, topic: Option<String>) -> Result<Value> {
     let topic = topic.map(|name| caller.topic(ApiKey::OffsetFetch, Operation::Describe, &name)).transpose()?;
     let (topic, groups_max) = topic.map_or((None, GROUPS_MAX), |topic| (Some(topic.id), TOPIC_GROUPS_MAX));
-    let partitions = caller.image.topic_by_name(GROUP_METADATA_TOPIC).into_iter().flat_map(|it| it.partitions.values());
-    let coordinators: BTreeSet<_> = partitions.map(|partition| partition.leader).collect();
-    let lists = join_all(coordinators.iter().map(|broker| Box::pin(groups_of(caller, *broker))).collect()).await;
+    let lists = list_by_coordinator(caller).await;
     let mut warnings: BTreeSet<_> = lists.iter().filter_map(|it| Some(it.as_ref().err()?.message.clone())).collect();
     let (permissions, filter) = (caller.permissions.clone(), filter.to_lowercase());
     let select = move || {
@@ -125,14 +142,10 @@ pub(super) async fn list(caller: &Caller<'_>, filter: String, topic: Option<Stri
 pub(super) async fn describe(caller: &Caller<'_>, id: &str) -> Result<Value> {
     let mut group = Group::find(caller, id).await?;
     read_offsets(caller, std::slice::from_mut(&mut group), None).await?;
-    let members = members::describe(caller, group.coordinator, &group.listed).await;
-    if let Ok(members) = &members {
-        group.add_assignments(caller, members, None);
-    }
+    let members = group.read_members(caller).await;
     let mut survey = Survey::take(caller, topics_of(std::slice::from_ref(&group)), Detail::EndOffsets).await;
     let members = members.map_err(|error| survey.warnings.insert(error.message)).ok();
-    let lag = total_lag(&group, &survey).1.and_then(|lag| lag.try_into().ok());
-    let diagnosis = diagnose(caller, &group, members.as_deref(), &survey, lag).await;
+    let diagnosis = group.diagnose(caller, members.as_deref(), &survey).await;
     let render = move || {
         let members = members.map(|all| Value::from_iter(all.iter().map(Member::view)));
         let offsets = group.offsets.iter().flatten().map(|Position { topic, partition, progress }| {
@@ -175,6 +188,12 @@ fn coordinator_of(caller: &Caller<'_>, id: &str) -> Result<BrokerId> {
 }
 
 /// Not filtered by the user's permissions.
+pub(super) async fn list_by_coordinator(caller: &Caller<'_>) -> Vec<Result<Vec<Group>>> {
+    let partitions = caller.image.topic_by_name(GROUP_METADATA_TOPIC).into_iter().flat_map(|it| it.partitions.values());
+    let coordinators: BTreeSet<_> = partitions.map(|partition| partition.leader).collect();
+    join_all(coordinators.iter().map(|broker| Box::pin(groups_of(caller, *broker))).collect()).await
+}
+
 async fn groups_of(caller: &Caller<'_>, coordinator: BrokerId) -> Result<Vec<Group>> {
     if coordinator == BrokerId::NONE {
         return Err(Error::unavailable(
@@ -183,11 +202,7 @@ async fn groups_of(caller: &Caller<'_>, coordinator: BrokerId) -> Result<Vec<Gro
     }
     let response = caller.read(coordinator, &ListGroupsRequest::default()).await?;
     Error::check(&format!("list the groups of broker {}", coordinator.0), response.error_code, None)?;
-    Ok(response
-        .groups
-        .into_iter()
-        .map(|listed| Group { listed, coordinator, offsets: None, has_assignments: false })
-        .collect())
+    Ok(response.groups.into_iter().map(|listed| Group::new(listed, coordinator)).collect())
 }
 
 /// The offsets and the assignments of the groups of one coordinator.
@@ -209,65 +224,77 @@ async fn read_positions(caller: &Caller<'_>, groups: &mut [Group], only_topic: O
     result
 }
 
-/// One group at a time, so that the coordinator serves its clients in between. Gives up if it does not respond.
+/// Of the groups of one coordinator. Gives up if it does not respond.
 pub(super) async fn read_offsets(caller: &Caller<'_>, groups: &mut [Group], only_topic: Option<Uuid>) -> Result<()> {
     let mut result = Ok(());
-    for group in groups {
-        let (error_code, mut offsets) = offsets_of(caller, group).await?;
-        offsets.retain(|it| only_topic.is_none_or(|id| id == it.topic.id));
-        offsets.shrink_to_fit();
-        group.offsets = (error_code == 0).then_some(offsets);
-        result =
-            result.and(Error::check(&format!("read the offsets of group {}", group.listed.group_id), error_code, None));
+    let of_one_type = groups.chunk_by_mut(|a, b| a.is_share_group() == b.is_share_group());
+    for groups in of_one_type.flat_map(|it| it.chunks_mut(GROUPS_AT_ONCE)) {
+        let mut found = offsets_of(caller, groups).await?;
+        for group in groups {
+            let id = &group.listed.group_id;
+            let (error_code, mut offsets) =
+                found.remove(id).unwrap_or((ErrorCode::UnknownServerError.code(), Vec::new()));
+            offsets.retain(|it| only_topic.is_none_or(|id| id == it.topic.id));
+            offsets.shrink_to_fit();
+            result = result.and(Error::check(&format!("read the offsets of group {id}"), error_code, None));
+            group.offsets = (error_code == 0).then_some(offsets);
+        }
         runtime::yield_now().await;
     }
     result
 }
 
-/// The group's error code, and its offsets in the topics that the user may describe.
-async fn offsets_of(caller: &Caller<'_>, group: &Group) -> Result<(i16, Vec<Position>)> {
-    let (group_id, mut offsets) = (group.listed.group_id.clone(), Vec::new());
-    let mut add = |id: &Uuid, name: &str, partitions: &mut dyn Iterator<Item = (i32, i16, Progress)>| {
-        let topic = caller.image.topic_by_id(id).or_else(|| caller.image.topic_by_name(name));
-        let Some(topic) = topic.filter(|topic| caller.permissions.describe_topic(&topic.name)) else { return };
-        for (partition, error_code, progress) in partitions {
-            let progress = if error_code == 0 { progress } else { Progress::Unknown };
-            if progress.offset().is_none_or(|offset| offset >= 0) {
-                offsets.push(Position { topic: topic.clone(), partition, progress });
-            }
-        }
-    };
-    if group.is_share_group() {
-        let request = DescribeShareGroupOffsetsRequest {
-            groups: vec![DescribeShareGroupOffsetsRequestGroup { group_id, topics: None }],
-        };
-        let found = caller.read(group.coordinator, &request).await?.groups.pop().unwrap_or_default();
-        for topic in &found.topics {
-            let mut partitions = topic.partitions.iter().map(|it| {
-                let progress = Progress::Shared { start: it.start_offset, lag: (it.lag >= 0).then_some(it.lag) };
-                (it.partition_index, it.error_code, progress)
+/// Each group's error code, and its offsets in the topics that the user may describe. All are share groups, or none.
+async fn offsets_of(caller: &Caller<'_>, groups: &[Group]) -> Result<HashMap<Str, (i16, Vec<Position>)>> {
+    let (first, ids) = (&groups[0], groups.iter().map(|it| it.listed.group_id.clone()));
+    if first.is_share_group() {
+        let groups = ids.map(|group_id| DescribeShareGroupOffsetsRequestGroup { group_id, topics: None }).collect();
+        let found = caller.read(first.coordinator, &DescribeShareGroupOffsetsRequest { groups }).await?.groups;
+        return Ok(HashMap::from_iter(found.into_iter().map(|group| {
+            let offsets = group.topics.iter().flat_map(|topic| {
+                let partitions = topic.partitions.iter().map(|it| {
+                    let progress = Progress::Shared { start: it.start_offset, lag: (it.lag >= 0).then_some(it.lag) };
+                    (it.partition_index, it.error_code, progress)
+                });
+                positions(caller, &topic.topic_id, &topic.topic_name, partitions)
             });
-            add(&topic.topic_id, &topic.topic_name, &mut partitions);
-        }
-        return Ok((found.error_code, offsets));
+            (group.group_id.clone(), (group.error_code, offsets.collect()))
+        })));
     }
-    let groups = vec![OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() }];
-    let request = OffsetFetchRequest { groups, ..Default::default() };
-    let found = caller.read(group.coordinator, &request).await?.groups.pop().unwrap_or_default();
-    for topic in &found.topics {
-        add(
-            &topic.topic_id,
-            &topic.name,
-            &mut topic
+    let groups = ids.map(|group_id| OffsetFetchRequestGroup { group_id, topics: None, ..Default::default() }).collect();
+    let found = caller.read(first.coordinator, &OffsetFetchRequest { groups, ..Default::default() }).await?.groups;
+    Ok(HashMap::from_iter(found.into_iter().map(|group| {
+        let offsets = group.topics.iter().flat_map(|topic| {
+            let partitions = topic
                 .partitions
                 .iter()
-                .map(|it| (it.partition_index, it.error_code, Progress::Committed(it.committed_offset))),
-        );
-    }
-    Ok((found.error_code, offsets))
+                .map(|it| (it.partition_index, it.error_code, Progress::Committed(it.committed_offset)));
+            positions(caller, &topic.topic_id, &topic.name, partitions)
+        });
+        (group.group_id.clone(), (group.error_code, offsets.collect()))
+    })))
 }
 
-fn topics_of(groups: &[Group]) -> Vec<Arc<TopicImage>> {
+/// Takes each partition with its error code.
+fn positions(
+    caller: &Caller<'_>,
+    id: &Uuid,
+    name: &str,
+    partitions: impl Iterator<Item = (i32, i16, Progress)>,
+) -> Vec<Position> {
+    let topic = caller.image.topic_by_id(id).or_else(|| caller.image.topic_by_name(name));
+    let Some(topic) = topic.filter(|topic| caller.permissions.describe_topic(&topic.name)) else { return Vec::new() };
+    Vec::from_iter(partitions.filter_map(|(partition, error_code, progress)| {
+        let progress = if error_code == 0 { progress } else { Progress::Unknown };
+        progress.offset().is_none_or(|offset| offset >= 0).then(|| Position {
+            topic: topic.clone(),
+            partition,
+            progress,
+        })
+    }))
+}
+
+pub(super) fn topics_of(groups: &[Group]) -> Vec<Arc<TopicImage>> {
     let offsets = groups.iter().flat_map(|group| group.offsets.iter().flatten());
     BTreeMap::from_iter(offsets.map(|it| (&it.topic.name, &it.topic))).into_values().cloned().collect()
 }

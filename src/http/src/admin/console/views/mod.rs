@@ -6,11 +6,15 @@ mod changes;
 mod configs;
 mod diagnosis;
 mod disks;
+mod findings;
 mod form;
+mod group_diagnosis;
+mod group_lags;
 mod groups;
 mod lag;
 mod members;
 mod mqtt;
+mod nodes;
 mod offset_reset;
 mod overview;
 mod own_topics;
@@ -26,6 +30,9 @@ mod topic_changes;
 mod topics;
 mod transactions;
 mod users;
+
+pub(super) use diagnosis::diagnose_for_command;
+pub(super) use group_lags::LagCache;
 
 use super::{Caller, Content, Error, Head, Result};
 use serde_json::{Value, json};

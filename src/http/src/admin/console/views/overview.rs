@@ -1,6 +1,6 @@
 //! The state of the cluster and of this node.
 
-use super::{Caller, disks};
+use super::{Caller, diagnosis};
 use crate::admin::{health, stalls_json};
 use corelog_base::BrokerId;
 use corelog_metadata::MetadataImage;
@@ -9,6 +9,10 @@ use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use corelog_server::local::Permissions;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The page answers within a second, also while a node does not.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Without DESCRIBE on the cluster, only what any client can learn from Metadata and DescribeCluster.
 pub(super) async fn describe(caller: &Caller<'_>) -> Value {
@@ -19,14 +23,13 @@ pub(super) async fn describe(caller: &Caller<'_>) -> Value {
         false => None,
     };
     let shortages = if node.is_some() { caller.node.monitor().disk_shortages().await } else { Vec::new() };
-    let asks_others = node.is_some() && !caller.node.is_controller();
-    let other_disks = if asks_others { disks::problems_of_others(caller).await } else { Vec::new() };
+    let diagnosis = diagnosis::diagnose(caller, DIAGNOSIS_TIMEOUT).await;
     let now = caller.node.now();
     let uptime_ms = now.ms_since(admin.started);
     let render = move || {
         let mut view = cluster(&image, &permissions, node.is_some());
         view["cluster_id"] = json!(*shared.identity.cluster_id);
-        view["broker_problems"] = other_disks.into();
+        view["diagnosis"] = json!(diagnosis);
         if let Some((health, history)) = node {
             let dirs = shared.log_dirs.dirs().iter().filter(|dir| !dir.health().has_failed()).map(|dir| {
                 let (free, total) = fs::free_and_total_bytes(dir.path()).ok().unzip();
@@ -36,7 +39,7 @@ pub(super) async fn describe(caller: &Caller<'_>) -> Value {
             view["node"] = json!({
                 "version": env!("CARGO_PKG_VERSION"),
                 "uptime_ms": uptime_ms,
-                "health": health.parse::<Value>().ok(),
+                "health": health,
                 "log_dirs": Value::from_iter(dirs),
                 "history": history.json(),
                 "stalls": stalls_json(now.mono),

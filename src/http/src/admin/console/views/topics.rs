@@ -1,5 +1,6 @@
 //! Topics and their partitions. The page computes rates from the counters of two responses.
 
+use super::group_lags::GroupLags;
 use super::{Caller, Result, exact, own_topics};
 use crate::admin::console::partitions::{Detail, PartitionState, Survey};
 use corelog_base::BrokerId;
@@ -7,17 +8,30 @@ use corelog_config::topic::resolve;
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::ApiKey;
 use corelog_security::acl::{Operation, ResourceType};
+use corelog_server::local::Permissions;
+use futures_lite::future::zip;
 use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::time::Duration;
+
+/// A reading that takes longer is shown at the next refresh.
+const LAGS_WAIT: Duration = Duration::from_millis(400);
 
 pub(super) async fn list(caller: &Caller<'_>) -> Value {
     let permissions = caller.permissions.clone();
     let topics = caller.console.compute(move || permissions.topics().cloned().collect()).await;
-    let survey = Survey::take(caller, topics, Detail::All).await;
+    let (survey, lags) =
+        zip(Survey::take(caller, topics, Detail::All), caller.console.group_lags.get(caller, LAGS_WAIT)).await;
     let (permissions, at) = (caller.permissions.clone(), caller.node.now().wall.0);
     let live = caller.node.live();
     let render = move || {
+        let consumers = lags.as_deref().map(|lags| consumers(lags, &permissions));
         let with_retention = |topic: &TopicImage| {
             let mut row = summary(topic, &survey);
+            if let Some(consumers) = &consumers {
+                let (groups, lag) = consumers.get(&*topic.name).copied().unwrap_or_default();
+                (row["groups"], row["lag"]) = (groups.into(), exact(lag));
+            }
             if permissions.allow(Operation::DescribeConfigs, ResourceType::Topic, &topic.name) {
                 let config = resolve(permissions.image().topic_overrides(&topic.name), &live.topic_defaults);
                 let policies = [config.cleanup_compact.then_some("compact"), config.cleanup_delete.then_some("delete")];
@@ -28,10 +42,26 @@ pub(super) async fn list(caller: &Caller<'_>) -> Value {
             row
         };
         let mut view = json!({ "at": at, "warnings": survey.warnings });
+        view["has_all_groups"] = lags.as_ref().is_some_and(|it| it.is_complete).into();
         view["topics"] = permissions.topics().map(|topic| with_retention(topic)).collect();
         view
     };
     caller.console.compute(render).await
+}
+
+/// By topic: the user's groups with offsets in it, and their largest lag if each is known.
+fn consumers<'a>(lags: &'a GroupLags, permissions: &Permissions) -> HashMap<&'a str, (usize, Option<i128>)> {
+    let mut by_topic = HashMap::new();
+    let visible = lags
+        .groups
+        .iter()
+        .filter(|it| permissions.allow(Operation::Describe, ResourceType::Group, &it.listed.group_id));
+    for (topic, total) in visible.flat_map(|group| &group.topics) {
+        let (groups, lag) = by_topic.entry(&**topic).or_insert((0, Some(0)));
+        *groups += 1;
+        *lag = lag.filter(|_| total.unknown_partitions == 0).map(|lag: i128| lag.max(total.known));
+    }
+    by_topic
 }
 
 pub(super) async fn describe(caller: &Caller<'_>, name: &str) -> Result<Value> {
