@@ -10,7 +10,8 @@
 #   scripts/test.sh quick                  the unit tests and the main scenarios on the debug build, in five minutes
 #   scripts/test.sh quick ARGS...          only these scenarios on the debug build, which is rebuilt incrementally
 #   scripts/test.sh clients [ARGS...]      only the scenarios with real clients; ARGS go to pytest (tests/README.md)
-#   scripts/test.sh packages [ARGS...]     only the files of a release, the contents of the image, install.sh --home and promtool
+#   scripts/test.sh packages [ARGS...]     only the files of a release, the images under Podman, install.sh --home and promtool
+#   scripts/test.sh kubernetes [ARGS...]   only the chart and the pods, on a Kubernetes of one node
 #   BROKER=apache-kafka scripts/test.sh clients    the same scenarios on Apache Kafka, to prove the scenarios
 # A suite that cannot run, and a test that is ignored or skipped, is a failure.
 set -uo pipefail
@@ -18,7 +19,7 @@ cd "$(dirname "$0")/.." || exit 1
 usage() { sed -n '2,/^set /s/^# //p' scripts/test.sh; }
 only=${1:-basic}; [ $# -eq 0 ] || shift
 case $only in
-  basic | all | quick | clients | packages | lint) ;;
+  basic | all | quick | clients | packages | kubernetes | lint) ;;
   long) export LONG=1 SEED=${SEED:-$((RANDOM * 32768 + RANDOM))}; echo "SEED=$SEED" ;;
   -h | --help) usage; exit ;;
   *) usage >&2; exit 2 ;;
@@ -83,6 +84,11 @@ missing_packages() { # Debian packages of the commands that are missing
   has ip || want+=(iproute2)
   has mkfs.xfs || [ "$(id -u)" -ne 0 ] || want+=(xfsprogs) # disks of their own, for scenarios that root can run
   has systemd-nspawn || [ "$(id -u)" -ne 0 ] || want+=(systemd-container)
+  if [ "$(id -u)" -eq 0 ]; then # for the images and for Kubernetes
+    has podman && has runc && [ -x /usr/lib/podman/netavark ] && [ -x /usr/lib/podman/aardvark-dns ] || want+=(podman runc netavark aardvark-dns)
+    has iptables || want+=(iptables)
+    has nft || want+=(nftables)
+  fi
   has python3 || want+=(python3)
   [ -x /usr/sbin/krb5kdc ] && [ -x /usr/sbin/kadmin.local ] && has kinit || want+=(krb5-kdc krb5-admin-server krb5-user)
   compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null || want+=(libsasl2-modules-gssapi-mit) # Kerberos for kcat
@@ -105,7 +111,8 @@ confirm() {
   [ -n "$1" ] || [ ! -d "$tools/kafka" ] || return 0
   echo "These tests install:"
   [ -z "$1" ] || echo "- with apt-get, as root: $1"
-  echo "- into $tools: Apache Kafka, client libraries, MinIO, mdBook, Prometheus and, for root, a minimal Debian."
+  echo "- into $tools: Apache Kafka, client libraries, MinIO, mdBook, Prometheus, Kubernetes, Helm and, for root, Docker Compose"
+  echo "  and a minimal Debian."
   echo "  Maven, Go, npm and conda keep their caches in your home directory."
   [ -z "$may_install" ] || return 0
   local answer=''; [ ! -t 0 ] || read -rp "Go on? [y/N] " answer
@@ -187,7 +194,11 @@ start_lint() {
 start_kafka_tests() {
   start kafka-integration env OUT="$logs/kafka-integration" setpriv --pdeathsig KILL tests/compat/kafka_integration/{run.sh,"$1"}
 }
-start_packaging() { start_when_idle packaging tests/packages/prepare.sh "$tools" "$target/release/corelog"; }
+start_packaging() { # the release has the chart, so it needs Helm
+  start_when_idle packaging bash -c 'tests/kubernetes/prepare.sh "$0" && tests/packages/prepare.sh "$0" "$1"' "$tools" "$target/release/corelog"
+}
+# kubernetes_tests ARGS...: in one process, because two nodes at once would starve each other
+kubernetes_tests() { workers=0 scenarios kubernetes "$@"; }
 # scenario_tools: builds the clients, and waits for what is fetched in the background
 scenario_tools() {
   step "librdkafka" librdkafka
@@ -278,7 +289,7 @@ step "Debian packages" install_packages $missing
 # What is fetched comes while the compiler works.
 start "python packages" python_packages
 start "Apache Kafka tools" kafka_jars
-[ "$only" = packages ] || start "object stores" object_stores
+[[ $only == packages || $only == kubernetes ]] || start "object stores" object_stores
 case $only in
   quick)
     # With a test among the targets the features are those of cargo test, so the two share one build.
@@ -292,6 +303,9 @@ case $only in
   packages)
     require "release build" "python packages" "Apache Kafka tools"
     start_packaging; collect packaging; scenarios packages packages "$@"; finish ;;
+  kubernetes)
+    require "release build" "python packages" "Apache Kafka tools"
+    start_packaging; collect packaging; kubernetes_tests "${@:-kubernetes}"; finish ;;
   clients) scenario_tools; require "release build"; scenarios clients "$@"; finish ;;
 esac
 
@@ -319,4 +333,5 @@ scenarios clients "$@"
 collect packaging; scenarios packages packages # these mostly wait, so the other checks go on beside them
 collect simulation{,-tiered,-mqtt,-power-cuts,-found,-overflow,-counts} quorum{,-overflow} rustfmt clippy mypy
 for name in simulation-fresh kafka-integration; do [ -z "${job[$name]:-}" ] || collect $name; done
+kubernetes_tests kubernetes # last, because a control plane misses its deadlines on a busy machine
 finish

@@ -1,135 +1,119 @@
-"""Containers of the Dockerfile's targets without a container engine: overlays of the bare root in namespaces."""
+"""The released images under Podman. Each engine has its own storage, and a network without a route out."""
 
+import itertools
 import json
 import re
-import shlex
+import shutil
+import tomllib
 from pathlib import Path
 
-from .paths import CORELOG, ROOT, TOOLS
-from .process import Running, run
+from .observe import eventually
+from .paths import ROOT, TOOLS
+from .process import Late, Running, run
 
-PACKAGING = ROOT / "scripts/packaging"
-PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-BASE_LAYERS = f"{TOOLS}/drop-in-layer:{TOOLS}/bare-root"
-BUILD = """
-mkdir upper work root
-mount -t overlay overlay -o "lowerdir=$1,upperdir=upper,workdir=work" root
-"$2/stage.sh" "$3" root/usr
-cp "$2/container/setup.sh" root/usr/share/corelog/scripts/packaging/
-cp -r "$2/container/drop-in" root/usr/share/corelog/
-mount -t proc proc root/proc
-chroot root env -i PATH="$4" sh -ec '/usr/share/corelog/scripts/packaging/setup.sh; /usr/share/corelog/drop-in/setup.sh'
-"""
-# Like an engine, this resolves a volume's path inside the root, and gives an empty volume the owner of that directory.
-START = """
-mkdir -p upper work root
-mount -t overlay overlay -o "lowerdir=$1,upperdir=upper,workdir=work" root
-mount -t proc proc root/proc
-mount -t sysfs -o ro sysfs root/sys
-mount -t tmpfs tmpfs root/dev/shm
-hostname container
-echo 127.0.0.1 localhost container kafka >root/etc/hosts
-while IFS=: read -r source target; do
-  target=root$(chroot root realpath -m "$target")
-  if [ -f "$source" ]; then
-    mkdir -p "${target%/*}" && touch "$target" && mount --bind -o ro "$source" "$target"
-  else
-    [ -n "$(ls -A "$source")" ] || [ ! -d "$target" ] || cp -a "$target/." "$source"
-    mkdir -p "$target" && mount --bind "$source" "$target"
-  fi
-done <volumes
-[ -z "$2" ] || mount -o remount,bind,ro root
-shift 2
-exec chroot root sh -c 'echo entered; exec "$@"' sh "$@"
-"""
+VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+SOCKET = "/run/podman.sock"
 
 
-def stage(name=None):
-    """The instructions of a stage of the Dockerfile, with those that it inherits. The default is the last stage."""
-    stages = {}
-    for text in re.split("^FROM ", (PACKAGING / "container/Dockerfile").read_text(), flags=re.M)[1:]:
-        base, own = re.match(r"(\S+)(?: AS (\S+))?", text).groups()
-        stages[own] = stages.get(base, {}) | dict(re.findall("^([A-Z]+) (.*)", text, re.M))
-    return stages[name]
+def name_of(target):
+    return f"corelog:{VERSION}" if target == "corelog" else f"corelog-{target}:{VERSION}"
 
 
-def build(directory):
-    """The layers of the drop-in image."""
-    directory.mkdir(parents=True)
-    run(["unshare", "--mount", "sh", "-ec", BUILD, "sh", BASE_LAYERS, PACKAGING, CORELOG, PATH], cwd=directory)
-    return f"{directory}/upper:{BASE_LAYERS}"
+class Engine:
+    """A Podman that has loaded the release's archive. A command after `enter` runs on its host, where published ports are."""
 
+    def __init__(self, directory):
+        self.directory, self._numbers, self._service = directory, itertools.count(), None
+        shutil.rmtree(directory, ignore_errors=True)
+        hold = ["sh", "-ec", "ip link set lo up; echo up; exec cat"]
+        self._holder = Running(["unshare", "--net", ROOT / "tests/packages/with-podman.sh", directory, *hold], "the engine's host")
+        self._holder.wait_for_line("up")
+        pid = self._holder.process.pid
+        [first] = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+        # No variable of the caller's may point a client to another engine.
+        self.enter = ["nsenter", "--target", first, "--mount", "--net", "--pid", "env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin",
+                      f"HOME={directory}", f"DOCKER_HOST=unix://{SOCKET}"]
+        [archive] = (TOOLS / "release").glob("*-images-*.tar")
+        self.podman("load", "--input", archive, timeout=150)
 
-class Network:
-    """A network namespace with only loopback, and its containers."""
+    def podman(self, *arguments, **options):
+        return run([*self.enter, "podman", *arguments], **options)
 
-    def __init__(self, layers, directory):
-        self.layers, self.directory, self.containers = layers, directory, []
-        self.holder = Running(["unshare", "--net", "sh", "-ec", "ip link set lo up; echo up; exec cat"], "the network")
-        self.holder.wait_for_line("up")
-        self.enter = ["nsenter", f"--net=/proc/{self.holder.process.pid}/ns/net"]
+    def inspect(self, kind, name):
+        return json.loads(self.podman(kind, "inspect", name).out)[0]
 
-    def volume(self, name):
-        (self.directory / name).mkdir(parents=True)
-        return self.directory / name
+    def serve(self):
+        """Offers Docker's API to the commands that run on the host."""
+        self._service = self._service or Running([*self.enter, "podman", "system", "service", "--time=0", f"unix://{SOCKET}"], "the API")
+        eventually(lambda: run([*self.enter, "test", "-S", SOCKET], check=False).code == 0, "the API's socket")
 
-    def run(self, variables, command=None, **options):
-        """`docker run`. `volumes` maps paths in the container to files or directories."""
-        self.containers.append(Container(self, self.volume(f"container-{len(self.containers)}"), variables, command, **options))
-        return self.containers[-1]
+    def folder(self):
+        """A new directory for files to mount."""
+        path = self.directory / f"files-{next(self._numbers)}"
+        path.mkdir()
+        return path
+
+    def volume(self):
+        """The name of a new volume."""
+        return f"volume-{next(self._numbers)}"
+
+    def files_of(self, volume):
+        return self.directory / "volumes" / volume / "_data"
+
+    def run(self, variables, command=(), *, target="drop-in", entrypoint=None, volumes=None, read_only=False):
+        """Starts a container in the host's network. `volumes` maps its paths to the names of volumes, or to paths, which are read-only."""
+        container = Container(self, f"container-{next(self._numbers)}")
+        flags = ["--name", container.name, f"--log-opt=path={container.log_file}", "--network=host", "--hostname=container",
+                 "--add-host=container:127.0.0.1", "--add-host=kafka:127.0.0.1"]
+        # Two nodes would ask for the same port.
+        flags += [f"--env={name}={value}" for name, value in {"KAFKA_CORELOG_ADMIN_LISTENER": "", **variables}.items()]
+        flags += [f"--volume={source}:{path}{':ro' if isinstance(source, Path) else ''}" for path, source in (volumes or {}).items()]
+        flags += [f"--entrypoint={entrypoint}"] if entrypoint else []
+        flags += ["--read-only", "--read-only-tmpfs=false"] if read_only else []  # like Docker, without a writable /tmp
+        self.podman("run", "--detach", "--pull=never", *flags, name_of(target), *command)
+        return container
+
+    def remove_containers(self):
+        self.podman("rm", "--all", "--force", "--time=0", "--volumes")
 
     def close(self):
-        for container in self.containers:
-            container.kill()
-        self.holder.kill()
+        try:
+            self.remove_containers()  # and their control groups
+        finally:
+            self._holder.finish()
+            if self._service:
+                self._service.kill()
+        shutil.rmtree(self.directory)
 
 
 class Container:
-    def __init__(self, network, directory, variables, command, *, target="drop-in", entrypoint=None, volumes=None, read_only=False):
-        image = stage(target)
-        user, group = image["USER"].split(":")
-        # Small nodes, on the backend that an engine's seccomp profile leaves.
-        variables = {"PATH": PATH, "CORELOG_IO_BACKEND": "epoll", "KAFKA_CORELOG_ADMIN_LISTENER": "", **variables}
-        self._as_user = ["setpriv", "--reuid", user, "--regid", group, "--clear-groups", "--pdeathsig", "keep",
-                         "env", "-i", "-C", image["WORKDIR"], image["ENV"], *(f"{name}={value}" for name, value in variables.items())]
-        (directory / "volumes").write_text("".join(f"{source}:{path}\n" for path, source in (volumes or {}).items()))
-        argv = [*(entrypoint or json.loads(image["ENTRYPOINT"])), *(command or json.loads(image["CMD"]))]
-        namespaces = ["unshare", "--mount", "--uts", "--pid", "--kill-child"]
-        start = ["sh", "-ec", START, "sh", network.layers, "yes" if read_only else ""]
-        self.running = Running([*network.enter, *namespaces, *start, *self._as_user, *argv], "the container", cwd=directory)
-        self.running.wait_for_line("entered")
+    def __init__(self, engine, name):
+        self.engine, self.name, self.log_file = engine, name, engine.directory / f"{name}.log"
 
-    def _first_process(self):
-        pid = self.running.process.pid
-        return Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-
-    def _enter(self):
-        return ["nsenter", "--target", *self._first_process(), "--mount", "--net", "--uts", "--pid", "--root", "--wd"]
-
-    def exec(self, script, **options):
-        """`docker exec`, with the shell of a health check."""
-        return run([*self._enter(), *self._as_user, "/bin/sh", "-ec", script], **options)
+    def exec(self, script, *flags, input=None, **options):
+        """Runs a script with the shell of a health check."""
+        flags += ("--interactive",) if input is not None else ()
+        return self.engine.podman("exec", *flags, self.name, "/bin/sh", "-ec", script, input=input, **options)
 
     def copy(self, path, text):
-        """`docker cp` of a script, which then belongs to root."""
-        path = shlex.quote(path)
-        run([*self._enter(), "sh", "-ec", f"cat >{path}.new; chmod 755 {path}.new; mv {path}.new {path}"], input=text)
+        """Puts a script there, which belongs to root and appears at once."""
+        self.exec(f"cat >{path}.new; chmod 755 {path}.new; mv {path}.new {path}", "--user=0", input=text)
 
     def log(self):
-        return "\n".join(self.running.lines + self.running.errors)
+        # Each entry has a time, a stream, and F for the end of a line or P for a part of one.
+        entries = re.findall(r"^\S+ \S+ ([FP]) (.*)", self.log_file.read_text(errors="replace"), re.M)
+        return "".join(text + "\n" * (kind == "F") for kind, text in entries)
 
     def wait_for(self, pattern="Kafka Server started"):
-        self.running.wait_until(lambda: re.search(pattern, self.log()), pattern)
+        try:
+            eventually(lambda: re.search(pattern, self.log()), pattern, within=60)
+        except Late as late:
+            raise Late(f"{late}\n{self.log()[-3000:]}") from None
         return self
 
     def exit_code(self):
-        self.running.finish(check=False)
-        return self.running.process.returncode
+        return int(self.engine.podman("wait", "--interval=50ms", self.name).out)
 
     def stop(self, signal="TERM"):
-        """`docker stop`: the signal goes to the first process alone."""
-        run(["kill", "-s", signal, *self._first_process()])
+        self.engine.podman("kill", "--signal", signal, self.name)
         return self.exit_code()
-
-    def kill(self):
-        self.running.kill()

@@ -14,17 +14,16 @@ if [ ! -x "$tools/promtool" ] || [ ! -x "$tools/prometheus" ]; then (
   mv usr/bin/promtool usr/bin/prometheus "$tools"
 ) fi
 
-rm -rf "$tools/release"
-"$(dirname "$0")/../../scripts/packaging/release.sh" --binary "$binary" --output "$tools/release"
-ln -f "$tools"/release/*.deb "$tools/corelog.deb"
-
-[ "$(id -u)" -eq 0 ] || exit 0 # the tests in a bare root are left out
-if [ ! -d "$tools/bare-root" ]; then
-  rm -rf "$tools/bare-root.new"
-  # The release of this machine, whose C library the binary needs. The namespace takes debootstrap's mounts with it.
-  unshare --mount debootstrap --variant=minbase "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$tools/bare-root.new"
-  rm -f "$tools"/bare-root.new/var/cache/apt/archives/*.deb
-  mv "$tools/bare-root.new" "$tools/bare-root"
+if [ "$(id -u)" -eq 0 ]; then # otherwise the tests in a bare root and under Podman are left out
+  if [ ! -d "$tools/bare-root" ]; then
+    rm -rf "$tools/bare-root.new"
+    # The release of this machine, whose C library the binary needs. The namespace takes debootstrap's mounts with it.
+    unshare --mount debootstrap --variant=minbase "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$tools/bare-root.new"
+    rm -f "$tools"/bare-root.new/var/cache/apt/archives/*.deb
+    mv "$tools/bare-root.new" "$tools/bare-root"
+  fi
+  "$(dirname "$0")/prepare-systemd.sh" "$tools"
+  [ -x "$tools/compose/bin/docker-compose" ] ||
+    "$(command -v micromamba || command -v mamba || command -v conda)" create -y -q -p "$tools/compose" --override-channels -c conda-forge docker-compose=5.5.1
 fi
-"$(dirname "$0")/prepare-systemd.sh" "$tools"
-"$(dirname "$0")/drop-in-layer.sh" "$tools"
+"$(dirname "$0")/prepare-release.sh" "$tools" "$binary"

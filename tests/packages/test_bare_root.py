@@ -1,7 +1,6 @@
-"""The package, the image's contents and the install without root, each in a minimal Debian without a network."""
+"""The package and the install without root, each in a minimal Debian without a network."""
 
 import fnmatch
-import json
 import os
 import re
 import shlex
@@ -123,14 +122,3 @@ def test_a_user_installs_without_root(shell):
     assert "'/home/a user/.local/share/corelog/doc/operate/SIZING.md'" in user("corelog size --records-per-second 5k --record-bytes 1KB")
     user(".local/share/corelog/scripts/install.sh --home --uninstall; grep hello .local/state/corelog/data/t-0/*.log")
     assert user("find .config .local/{bin,share} ! -type d") == ".config/corelog/server.properties\n"
-
-
-def test_the_contents_of_the_image_serve_without_root_and_read_a_mounted_file(shell):
-    dockerfile = (ROOT / "scripts/packaging/container/Dockerfile").read_text()
-    start, user = shlex.join(json.loads(re.search("^CMD (.*)", dockerfile, re.M)[1])), re.search(r"USER (\d+)", dockerfile)[1]
-    shell("cd /checkout/scripts/packaging; ./stage.sh /corelog /staged; cp -a /staged/. /usr; container/setup.sh")
-    shell("printf 'node.id=5\\nnum.partitions=9' >/mnt/shared/config/server.properties; /opt/kafka/bin/kafka-topics.sh --help")
-    assert "not formatted" in shell(as_user(user, f"! {start} 2>&1"))
-    shell(as_user(user, f"CORELOG_FORMAT=only {start}"))
-    assert shell(as_user(user, serve_a_record(f"KAFKA_NUM_PARTITIONS=1 {start}", "env:"))) == "hello\n"
-    assert shell("cd /var/lib/kafka/data; grep node.id meta.properties; echo t-*") == "node.id=5\nt-0\n"

@@ -1,11 +1,13 @@
-"""The files that release.sh has made of the binary under test, and the binaries that it refuses."""
+"""The files that release.sh has made of the binary under test, the binaries that it refuses, and what it leaves out."""
 
 import hashlib
 import json
+import os
 import re
 from pathlib import Path
 
 import pytest
+import yaml
 from harness.paths import CORELOG, ROOT, TOOLS
 from harness.process import run
 
@@ -72,6 +74,33 @@ def test_the_bill_of_materials_has_the_crates_of_the_notices_and_their_dependenc
     url = {it["name"]: it["purl"] for it in bill["components"]}
     assert url["aws-lc-sys"] in uses[url["aws-lc-rs"]] and url["aws-lc-sys"] not in uses["corelog"]
     assert {ref for refs in uses.values() for ref in refs} == {it["bom-ref"] for it in bill["components"]}
+
+
+def test_the_chart_has_the_version_of_the_program_and_names_its_image() -> None:
+    version, helm = run([CORELOG, "--version"]).out.split()[1], TOOLS / "kubernetes/bin/helm"
+    chart = released(f"corelog-{version}.tgz")
+    described = yaml.safe_load(run([helm, "show", "chart", chart]).out)
+    assert described["version"] == described["appVersion"] == version
+    assert re.search(rf'image: "?corelog:{version}"?$', run([helm, "template", chart]).out, re.M)
+
+
+def test_without_podman_and_helm_the_rest_is_made_and_the_gaps_are_named(tmp_path: Path) -> None:
+    (tmp_path / "bin").mkdir()
+    for folder in filter(Path.is_dir, map(Path, os.environ["PATH"].split(":"))):
+        for program in folder.absolute().iterdir():
+            if program.name not in ("podman", "helm") and not os.path.lexists(tmp_path / "bin" / program.name):
+                (tmp_path / "bin" / program.name).symlink_to(program)
+    # It passes for the program, and is quick to compress.
+    (tmp_path / "main.c").write_text(f'#include <unistd.h>\nint main(int n, char **argv) {{ return execv({json.dumps(str(CORELOG))}, argv); }}')
+    run(["cc", "main.c", "-o", "corelog"], cwd=tmp_path)
+    command = ["env", f"PATH={tmp_path}/bin", SCRIPT, "--binary", tmp_path / "corelog", "--output", tmp_path / "out"]
+
+    for flags, reason in ([], "podman is missing"), (["--no-images"], "helm is missing"):
+        refusal = run([*command, "--complete", *flags], check=False)
+        assert refusal.code == 1 and reason in refusal.err and not (tmp_path / "out").exists()
+    warnings = run(command, timeout=150).err
+    assert re.search("left out the images for .*: podman is missing", warnings) and "left out the chart: helm is missing" in warnings
+    assert {file.name for file in (tmp_path / "out").iterdir()} == {file.name for file in RELEASE.iterdir() if file.suffix not in (".tar", ".tgz")}
 
 
 @pytest.mark.parametrize(

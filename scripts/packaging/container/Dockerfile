@@ -24,7 +24,7 @@ FROM ${BASE_IMAGE} AS installed
 # For OAuth providers and for GSSAPI.
 RUN apt-get update \
  && apt-get install -y --no-install-recommends ca-certificates libgssapi-krb5-2 \
- && rm -rf /var/lib/apt/lists/*
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/*.bin
 COPY --from=staged /staged /usr
 COPY scripts/packaging/container/setup.sh /usr/share/corelog/scripts/packaging/
 RUN /usr/share/corelog/scripts/packaging/setup.sh
@@ -41,7 +41,7 @@ FROM installed AS drop-in
 COPY scripts/packaging/container/drop-in /usr/share/corelog/drop-in
 RUN apt-get update \
  && xargs apt-get install -y --no-install-recommends </usr/share/corelog/drop-in/packages.txt \
- && rm -rf /var/lib/apt/lists/* \
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/*.bin \
  && /usr/share/corelog/drop-in/setup.sh
 ENV CORELOG_DROP_IN=true
 USER 1000:1000

@@ -1,6 +1,7 @@
 # One node: localhost:9092 from the host, kafka:19092 from other services. In this directory:
 #   docker compose run --rm -e CORELOG_FORMAT=only kafka     # once
 #   docker compose up -d
+# The node uses epoll. For io_uring, add: -f compose.yaml -f compose.io_uring.yaml
 name: corelog
 services:
   kafka:
@@ -17,9 +18,6 @@ services:
       - data:/var/lib/kafka/data
     security_opt:
       - no-new-privileges:true
-      - seccomp=seccomp.json # allows io_uring; without it corelog uses epoll
-    ulimits:
-      memlock: 8388608
     cap_drop: [ALL]
     read_only: true
     stop_grace_period: 5m
