@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import basic, container, loopfs
+from harness import basic, container, kubernetes, loopfs
 from harness.broker import IS_CORELOG, Broker
 from harness.browser import Browser
 from harness.cluster import Cluster
@@ -35,6 +35,7 @@ def _absent_markers():
         "previous_release": not os.environ.get("PREVIOUS_RELEASE") and "need the last release: PREVIOUS_RELEASE=PROGRAM",
         "loop_mount": no_mounts and f"need loop mounts ({no_mounts})",
         "container": container.is_left_out() and "need root for containers",
+        "kubernetes": kubernetes.why_not() and f"need {kubernetes.why_not()} for a Kubernetes node",
     }
     return {marker: reason for marker, reason in reasons.items() if reason}
 

@@ -10,13 +10,13 @@ from .process import Late
 ADMIN = {"corelog.admin.listener": "127.0.0.1:0"}
 
 
-def eventually(look, what, within=30):
+def eventually(look, what, within=30, pause=0.01):
     """The first true value of `look()`."""
     end = time.monotonic() + within
     while not (found := look()):
         if time.monotonic() > end:
             raise Late(f"{what}: not within {within} s")
-        time.sleep(0.01)
+        time.sleep(pause)
     return found
 
 
