@@ -19,6 +19,8 @@ mount -t overlay overlay -o "lowerdir=$BARE_ROOT,upperdir=upper,workdir=work" ro
 "$PACKAGING/stage.sh" "$CORELOG" root/usr
 cp "$PACKAGING/container/setup.sh" root/usr/share/corelog/scripts/packaging/
 chroot root /usr/share/corelog/scripts/packaging/setup.sh
+# The Dockerfile gets it with ca-certificates. The bare root is of this machine's release.
+for file in /usr/bin/openssl $(ldd /usr/bin/openssl | grep -Eo '/\\S+/lib(ssl|crypto)\\S+'); do cp "$file" "root$file"; done
 rm -rf root/usr/share/doc root/usr/share/locale root/var/lib/apt root/var/cache
 """
 

@@ -5,6 +5,7 @@ import uuid
 
 import pytest
 
+from harness.chart import VERSION, Release
 from harness.kubernetes import Namespace, Node
 from harness.paths import SCRATCH
 
@@ -21,8 +22,8 @@ def node():
 
 @pytest.fixture(scope="session")
 def image(node):
-    """The name of the default image, with the program under test."""
-    return node.image("localhost/corelog:test")
+    """The name of the default image, with the program under test. It is the name that the chart has without values."""
+    return node.image(f"docker.io/library/corelog:{VERSION}")
 
 
 @pytest.fixture
@@ -30,6 +31,13 @@ def namespace(node):
     namespace = Namespace(node, f"test-{uuid.uuid4().hex[:8]}")
     yield namespace
     namespace.close()
+
+
+@pytest.fixture
+def release(namespace, image):
+    release = Release(namespace)
+    yield release
+    release.close()
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -1,9 +1,324 @@
-# Three nodes that are both broker and controller. See docs/start/KUBERNETES.md: it needs your image and a cluster id.
+# Three nodes that are both broker and controller. See docs/start/KUBERNETES.md: it needs your image.
+# generate.sh makes this file from the chart. Edit your own copy.
+---
+# No listener asks for a login, so this policy is the only protection.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: corelog
+  labels:
+    app.kubernetes.io/name: corelog
+    app.kubernetes.io/instance: corelog
+spec:
+  podSelector:
+    matchExpressions:
+      - {key: app.kubernetes.io/name, operator: In, values: [corelog]}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchExpressions:
+              - {key: app.kubernetes.io/name, operator: In, values: [corelog, corelog-resize]}
+    - from:
+        - podSelector: {}
+      ports:
+        - {port: client}
+        - {port: admin}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: corelog
+  labels:
+    app.kubernetes.io/name: corelog
+    app.kubernetes.io/instance: corelog
+spec:
+  # One less than the replicas. maxUnavailable would allow an eviction also after the set was scaled down by hand.
+  minAvailable: 2
+  selector:
+    matchLabels: {app.kubernetes.io/name: corelog}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: corelog-node
+  labels:
+    app.kubernetes.io/name: corelog
+    app.kubernetes.io/instance: corelog
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: corelog-scripts
+  labels:
+    app.kubernetes.io/name: corelog
+    app.kubernetes.io/instance: corelog
+data:
+  broker.properties: |
+    controller.listener.names=CONTROLLER
+    corelog.admin.listener=:9644
+    corelog.balancer.mode=off
+    corelog.standalone=false
+    default.replication.factor=3
+    initial.broker.registration.timeout.ms=1800000
+    inter.broker.listener.name=INTERNAL
+    listener.security.protocol.map=CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT
+    log.dirs=/var/lib/kafka/data
+    min.insync.replicas=2
+  common.sh: |
+    # What the scripts share. The pod's variables are their arguments.
+    set -euo pipefail
+    scripts=/etc/corelog/chart tls=/etc/corelog/tls users=/etc/corelog/users
+    # It lasts as long as the pod. `corelog env:` reads server.properties here, and KAFKA_ variables override it.
+    run=/mnt/shared/config
+    id=${POD_NAME##*-}
+    fail() { echo "$*" >&2; exit 1; }
+    # The brokers to ask, without the one given. A name without a pod does no harm.
+    brokers_except() {
+      local n list=
+      for n in 0 1 2 3; do [ "$n" = "$1" ] || list+=,$CLUSTER_NAME-$n.$DOMAIN:9094; done
+      echo "${list#,}"
+    }
+    # The node's own login, as client properties.
+    node_login() {
+      [ -s $users/corelog-node ] || fail "The secret of auth.secretName needs the key corelog-node, with the nodes' password."
+      local password=$(<$users/corelog-node)
+      [[ $password =~ ^[A-Za-z0-9+/=_.-]+$ ]] || fail "The password of corelog-node may have only letters, digits and + / = _ . -"
+      echo "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"corelog-node\" password=\"$password\"${1:+ user_corelog-node=\"$password\"};"
+    }
+    write_client_properties() {
+      local login
+      echo "security.protocol=$SECURITY_PROTOCOL"
+      [ ! -d $tls ] || printf '%s\n' ssl.truststore.type=PEM ssl.truststore.location=$tls/ca.crt
+      [ ! -d $users ] || { login=$(node_login); printf '%s\n' sasl.mechanism=PLAIN "sasl.jaas.config=$login"; }
+    } >$run/client.properties
+    # ask SECONDS BROKERS TOOL ARGUMENT...
+    ask() { timeout "$1" corelog "$3" --bootstrap-server "$2" --command-config $run/client.properties "${@:4}"; }
+    # Prints the response to GET /health. The image has no curl.
+    health() {
+      local request='GET /health HTTP/1.0\r\n\r\n'
+      if [ -d $tls ]; then
+        printf "$request" | openssl s_client -quiet -connect 127.0.0.1:9644 || true
+      else
+        { printf "$request" >&3 && cat <&3; } 3<>/dev/tcp/127.0.0.1/9644 || true
+      fi
+    } 2>/dev/null
+    is_healthy() { [[ $1 == HTTP/1.?\ 200* ]]; }
+  probe.sh: |
+    # probe.sh started|ready. What it prints appears in the pod's events.
+    . "${0%/*}/common.sh"
+    if [ "$1" = started ]; then
+      { : <>/dev/tcp/127.0.0.1/9644; } 2>/dev/null || fail "$(cat $run/waits 2>/dev/null || echo "corelog does not listen yet.")"
+      exit
+    fi
+    # Ready means that an update or a drain may take the next pod.
+    response=$(health)
+    is_healthy "$response" || fail "/health: ${response##*$'\r\n'}"
+    if [[ $response =~ \"replicas_out_of_sync\":([1-9][0-9]*) ]]; then
+      # Replicas that are moving here do not count, or a drain could make all brokers unready.
+      lagging=${BASH_REMATCH[1]}
+      moving=$(ask 3 "$POD_NAME.$DOMAIN:9094" topics --describe 2>/dev/null |
+        grep -E "Adding Replicas: ([0-9]+,)*$id\b" | grep -Evc "Isr: ([0-9]+,)*$id\b") || true
+      ((moving >= lagging)) || fail "$((lagging - moving)) replicas are out of sync. /health: ${response##*$'\r\n'}"
+    fi
+    [ ! -e $run/users-pending ] || fail "The users' passwords are not set yet."
+    [ ! -e $run/ready-from ] || ((EPOCHSECONDS >= $(<$run/ready-from))) || fail "DNS caches may still have this pod's old address."
+  resize.sh: |
+    # resize.sh drain COUNT    moves all replicas off the brokers with an id of COUNT or more
+    # resize.sh remove COUNT   unregisters those brokers, once their pods are gone
+    . "${0%/*}/common.sh"
+    [[ $* =~ ^(drain|remove)\ [1-9][0-9]*$ ]] || fail "usage: resize.sh drain|remove COUNT"
+    [ -e $run/client.properties ] || write_client_properties
+    staying=$(for ((n = 0; n < $2 && n < 3; n++)); do echo "$CLUSTER_NAME-$n.$DOMAIN:9094"; done | paste -sd,)
+    node() { ask 0 "$staying" node "$@"; }
+    endpoints=$(corelog cluster list-endpoints --include-fenced-brokers --bootstrap-server "$staying" --command-config $run/client.properties)
+    leaving=$(while read -r broker _; do [[ $broker =~ ^[0-9]+$ ]] && ((broker >= $2)) && echo "$broker"; done <<<"$endpoints") || true
+    if [ "$1" = drain ]; then
+      # All drains begin first, so that no replica moves to a broker that leaves next.
+      begun=
+      for broker in $leaving; do
+        if ! node drain "$broker" --dry-run; then
+          for other in $begun; do node drain "$other" --cancel; done
+          fail "The cluster cannot do with $2 brokers."
+        fi
+        node drain "$broker" --timeout 1 >/dev/null || true
+        begun+=" $broker"
+      done
+    fi
+    for broker in $leaving; do node "$1" "$broker"; done
+  start.sh: |
+    # The container's command: configures the node, checks its volume, waits out DNS caches, and becomes corelog.
+    . "${0%/*}/common.sh"
+    . $scripts/volume.sh
+    trap 'exit 143' TERM # process 1 has no default action
+    umask 077
+    [ -e $run/created ] || echo $EPOCHSECONDS >$run/created
+    node=$id roles=$ROLE first_voter=1000
+    [ "$CONTROLLER_PODS" != "$CLUSTER_NAME" ] || first_voter=0
+    if [ "$ROLE" = controller ]; then
+      node=$((first_voter + id))
+    elif ((first_voter == 0 && id < CONTROLLERS)); then
+      roles=broker,controller
+    fi
+    others=$(brokers_except "$node")
+    # Logs why the node has not started, once, and leaves that for the startup probe.
+    waits() {
+      [ "$1" = "$(cat $run/waits 2>/dev/null)" ] || echo "$1" | tee $run/waits
+      sleep 2 & wait $!
+    }
+    write_properties() {
+      local n host=$POD_NAME.$DOMAIN listeners= advertised= voters= domain=$CONTROLLER_PODS.${DOMAIN#*.}
+      [ "$ROLE" = broker ] || host=$POD_NAME.$domain
+      for ((n = 0; n < CONTROLLERS; n++)); do voters+=,$((first_voter + n))@$CONTROLLER_PODS-$n.$domain:9093; done
+      listen() { listeners+=,$1://:$2 advertised+=,$1://${3:-$host:$2}; }
+      [ "$ROLE" != broker ] || { listen CLIENT 9092; listen INTERNAL 9094; }
+      [[ $roles != *controller ]] || listen CONTROLLER 9093
+      [ -z "${EXTERNAL_HOST:-}" ] || listen EXTERNAL 9095 "${EXTERNAL_HOST//'{id}'/$id}:$((EXTERNAL_PORT + EXTERNAL_PORT_STEP * id))"
+      cat $scripts/"$ROLE".properties
+      printf '%s\n' "node.id=$node" "process.roles=$roles" "controller.quorum.voters=${voters#,}" \
+        "listeners=${listeners#,}" "advertised.listeners=${advertised#,}"
+      [ -z "${rack:-}" ] || echo "broker.rack=$rack"
+      if [ -d $users ]; then
+        local login
+        login=$(node_login accepted)
+        printf 'listener.name.%s.plain.sasl.jaas.config=%s\n' internal "$login" controller "$login"
+      fi
+    } >$run/server.properties
+    has_quorum() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
+    # A replaced pod has a new address. Clients may cache the old one, and could not reach a leader here. So the node
+    # stays out of the cluster for that time, but only while the others can do without it.
+    wait_out_dns_caches() {
+      local short end=$(($(<$run/created) + DNS_DELAY_SECONDS))
+      while ((EPOCHSECONDS < end)) && has_quorum; do
+        echo $end >$run/ready-from
+        short=$(ask 10 "$others" topics --describe --under-min-isr-partitions 2>/dev/null) && [ -z "$short" ] || break
+        waits "Waiting $DNS_DELAY_SECONDS s until DNS caches have this pod's new address."
+      done
+    }
+    if [ -n "${RACK_LABEL:-}" ]; then
+      until api GET "/api/v1/nodes/$NODE_NAME" && rack=$(field "$RACK_LABEL") && [ -n "$rack" ]; do
+        waits "No rack: cannot read the label $RACK_LABEL of the machine $NODE_NAME. The API server said: $status"
+      done
+    fi
+    write_client_properties
+    write_properties
+    # For the tools in kubectl exec.
+    corelog profile add node --replace --bootstrap-server "$(brokers_except none)" --command-config $run/client.properties &>/dev/null
+    if [ -d $tls ] || [ -d $users ]; then . $scripts/secrets.sh; fi
+    prepare_volume
+    # Neither a new node nor a container that restarts in its pod has an old address.
+    [ -e $run/started ] || [ -n "$is_new_node" ] || wait_out_dns_caches
+    touch $run/started
+    rm -f $run/waits
+    umask 022
+    CORELOG_FORMAT=never exec corelog env:
+  volume.sh: |
+    # Decides whether an empty volume may be formatted. The config map NAME-cluster is the evidence: it has the cluster
+    # id, the controllers, and a key for each node that has had a volume. The pods write it, so no upgrade resets it.
+    account=/var/run/secrets/kubernetes.io/serviceaccount
+    record=$CLUSTER_NAME-cluster
+    record_path=/api/v1/namespaces/$POD_NAMESPACE/configmaps/$record
+    controllers="$CONTROLLERS in $CONTROLLER_PODS"
+    # api METHOD PATH [BODY [PATCH-TYPE]]: sets status and response.
+    api() {
+      local body=${3:-} host=$KUBERNETES_SERVICE_HOST
+      [[ $host != *:* ]] || host=[$host]
+      response=$(printf '%s %s HTTP/1.0\r\nAuthorization: Bearer %s\r\nContent-Type: application/%s\r\nContent-Length: %d\r\n\r\n%s' \
+        "$1" "$2" "$(cat $account/token)" "${4:-merge-patch+json}" ${#body} "$body" |
+        timeout 5 openssl s_client -quiet -connect "$host:$KUBERNETES_SERVICE_PORT" -servername kubernetes.default.svc \
+          -CAfile $account/ca.crt -verify_hostname kubernetes.default.svc -verify_return_error 2>/dev/null) || true
+      status=${response%%$'\r'*} status=${status#* } status=${status:-nothing}
+      [[ $status == 20* ]]
+    }
+    field() { [[ ! $response =~ \""$1"\":\"?([^\",]*) ]] || echo "${BASH_REMATCH[1]}"; }
+    # Reads the config map, after making or completing it. Of several pods the first wins, by resourceVersion.
+    read_record() {
+      if ! api GET "$record_path"; then
+        [[ $status == 404* ]] && api PATCH "$record_path?fieldManager=corelog" \
+          "{apiVersion: v1, kind: ConfigMap, metadata: {name: \"$record\", labels: {app.kubernetes.io/name: \"$CLUSTER_NAME\"}}}" \
+          apply-patch+yaml || return
+      fi
+      [ -z "$(field controllers)" ] || return 0
+      local n version=$(field resourceVersion) cluster_id=$(field id) has_run=$volume_id nodes=
+      # With only an id, it was made by hand for an older manifest. If that was changed since, its nodes may have had volumes.
+      if [ -n "$cluster_id" ] && [ -z "$has_run" ]; then
+        api GET "/apis/apps/v1/namespaces/$POD_NAMESPACE/statefulsets/$CLUSTER_NAME" || return
+        [ "$(field generation)" = 1 ] || has_run=yes
+      fi
+      for ((n = 0; n < CONTROLLERS; n++)); do nodes+=${has_run:+,\"node-$((first_voter + n))\":\"formatted\"}; done
+      cluster_id=${cluster_id:-${volume_id:-${CLUSTER_ID:-$(corelog storage random-uuid)}}}
+      api PATCH "$record_path" \
+        "{\"metadata\":{\"resourceVersion\":\"$version\"},\"data\":{\"id\":\"$cluster_id\",\"controllers\":\"$controllers\"$nodes}}"
+    }
+    # Whether the others have all that this node has lost: the metadata, and a leader for each partition.
+    others_have_the_data() {
+      local partitions
+      has_quorum || return
+      [ "$ROLE" = broker ] || return 0
+      partitions=$(ask 30 "$others" topics --describe 2>/dev/null) && ! grep -Eq "Leader: (none|-1|$node)\b" <<<"$partitions"
+    }
+    # Returns when the volume is formatted and recorded.
+    prepare_volume() {
+      local volume_id recorded
+      is_new_node=
+      volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
+      while true; do
+        if ! read_record; then
+          # A node with data does not depend on the API server.
+          [[ -z $volume_id || $status == 409* ]] || { echo "Cannot use the config map $record. The API server said: $status"; return; }
+          waits "Cannot use the config map $record. The API server said: $status"
+          continue
+        fi
+        [ "$(field controllers)" = "$controllers" ] ||
+          fail "The controllers cannot change: the cluster has $(field controllers), and this pod is set up for $controllers."
+        export CLUSTER_ID=${CLUSTER_ID:-$(field id)}
+        recorded=$(field "node-$node")
+        [ -z "$volume_id" ] || break
+        case ${CORELOG_FORMAT:-} in
+          never) fail "The volume is empty, and CORELOG_FORMAT is never." ;;
+          if-empty) break ;;
+        esac
+        [ -n "$recorded" ] || { is_new_node=yes; break; }
+        ! others_have_the_data || break
+        waits "Not formatting: node $node has lost its volume, and the other nodes are down or lack some of its data. \
+    Bring the volume back, or give up that data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
+      done
+      [ -n "$volume_id" ] || CORELOG_FORMAT=only corelog env:
+      until [ -n "$recorded" ] || api PATCH "$record_path" "{\"data\":{\"node-$node\":\"formatted\"}}"; do
+        waits "Cannot write the config map $record. The API server said: $status"
+      done
+    }
+---
+# For volume.sh.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: corelog-node
+  labels:
+    app.kubernetes.io/name: corelog
+    app.kubernetes.io/instance: corelog
+rules:
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [corelog-cluster], verbs: [get, create, patch]}
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [corelog], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: corelog-node
+  labels:
+    app.kubernetes.io/name: corelog
+    app.kubernetes.io/instance: corelog
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: corelog-node}
+subjects:
+  - {kind: ServiceAccount, name: corelog-node}
+---
 apiVersion: v1
 kind: Service
 metadata:
   name: corelog
-  labels: {app.kubernetes.io/name: corelog}
+  labels:
+    app.kubernetes.io/name: corelog
+    app.kubernetes.io/instance: corelog
 spec:
   clusterIP: None
   # No pod is ready before the pods have found each other by these names.
@@ -11,48 +326,32 @@ spec:
   selector: {app.kubernetes.io/name: corelog}
   ports:
     - {name: client, port: 9092}
-    - {name: controller, port: 9093}
     - {name: internal, port: 9094}
+    - {name: controller, port: 9093}
     - {name: admin, port: 9644}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
+# For bootstrap.servers: one address that stays, and leads to ready brokers.
+apiVersion: v1
+kind: Service
 metadata:
-  name: corelog
-  labels: {app.kubernetes.io/name: corelog}
+  name: corelog-bootstrap
+  labels:
+    app.kubernetes.io/name: corelog
+    app.kubernetes.io/instance: corelog
 spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app.kubernetes.io/name: corelog}
----
-# No listener asks for a login, so this policy is the only protection.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: corelog
-  labels: {app.kubernetes.io/name: corelog}
-spec:
-  podSelector:
-    matchLabels: {app.kubernetes.io/name: corelog}
-  policyTypes: [Ingress]
-  ingress:
-    - from:
-        - podSelector:
-            matchLabels: {app.kubernetes.io/name: corelog}
-      ports: [{port: controller}, {port: internal}]
-    # All pods of this namespace.
-    - from:
-        - podSelector: {}
-      ports: [{port: client}, {port: admin}]
+  selector: {app.kubernetes.io/name: corelog}
+  ports:
+    - {name: client, port: 9092}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: corelog
-  labels: {app.kubernetes.io/name: corelog}
+  labels:
+    app.kubernetes.io/name: corelog
+    app.kubernetes.io/instance: corelog
 spec:
   serviceName: corelog
-  # Must match KAFKA_CONTROLLER_QUORUM_VOTERS.
   replicas: 3
   # OrderedReady would wait for the first pod, which waits for a second voter.
   podManagementPolicy: Parallel
@@ -61,36 +360,53 @@ spec:
     matchLabels: {app.kubernetes.io/name: corelog}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: corelog}
+      labels:
+        app.kubernetes.io/name: corelog
+        app.kubernetes.io/instance: corelog
+      annotations:
+        corelog/properties-checksum: "5ff1a0039c487767a330cad2393f65131dd706580a3055188d2b9483e94c13be"
     spec:
       # A stop moves the leaders and flushes the logs.
       terminationGracePeriodSeconds: 300
-      automountServiceAccountToken: false
+      serviceAccountName: corelog-node
+      automountServiceAccountToken: true
       enableServiceLinks: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
-        # Where this profile blocks io_uring, corelog uses epoll.
-        seccompProfile: {type: RuntimeDefault}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {app.kubernetes.io/name: corelog}
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
+      volumes:
+        - name: chart
+          configMap: {name: corelog-scripts}
+        - name: run
+          emptyDir: {medium: Memory, sizeLimit: 16Mi}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: corelog}
+        # Pods share a machine only if there are more pods than machines.
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: corelog}
       containers:
         - name: corelog
           image: registry.example.com/corelog:VERSION
-          command: [corelog, "env:"]
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          terminationMessagePolicy: FallbackToLogsOnError
+          command: [bash, /etc/corelog/chart/start.sh]
+          # A KAFKA_ variable sets any key.
           env:
             - name: POD_NAME
               valueFrom:
@@ -100,74 +416,47 @@ spec:
                 fieldRef: {fieldPath: metadata.namespace}
             - name: DOMAIN
               value: corelog.$(POD_NAMESPACE).svc.cluster.local
-            - name: CLUSTER_ID
-              valueFrom:
-                configMapKeyRef: {name: corelog-cluster, key: id}
-            - name: CORELOG_FORMAT
-              value: if-empty
-            - name: KAFKA_NODE_ID
-              valueFrom:
-                fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
-            - name: KAFKA_PROCESS_ROLES
-              value: broker,controller
-            - name: KAFKA_LOG_DIRS
-              value: /var/lib/kafka/data
-            - name: KAFKA_CONTROLLER_QUORUM_VOTERS
-              value: 0@corelog-0.$(DOMAIN):9093,1@corelog-1.$(DOMAIN):9093,2@corelog-2.$(DOMAIN):9093
-            - name: KAFKA_LISTENERS
-              value: CLIENT://:9092,CONTROLLER://:9093,INTERNAL://:9094
-            - name: KAFKA_ADVERTISED_LISTENERS
-              value: CLIENT://$(POD_NAME).$(DOMAIN):9092,CONTROLLER://$(POD_NAME).$(DOMAIN):9093,INTERNAL://$(POD_NAME).$(DOMAIN):9094
-            - name: KAFKA_LISTENER_SECURITY_PROTOCOL_MAP
-              value: CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT
-            - name: KAFKA_CONTROLLER_LISTENER_NAMES
-              value: CONTROLLER
-            - name: KAFKA_INTER_BROKER_LISTENER_NAME
-              value: INTERNAL
-            - name: KAFKA_DEFAULT_REPLICATION_FACTOR
-              value: "3"
-            - name: KAFKA_MIN_INSYNC_REPLICAS
-              value: "2"
-            # The other pods may wait for a volume or a machine. Exiting after the default minute would add a back-off.
-            - name: KAFKA_INITIAL_BROKER_REGISTRATION_TIMEOUT_MS
-              value: "1800000"
-            - name: KAFKA_CORELOG_ADMIN_LISTENER
-              value: ":9644"
+            - {name: CLUSTER_NAME, value: corelog}
+            - {name: SECURITY_PROTOCOL, value: PLAINTEXT}
+            - {name: ROLE, value: broker}
+            # The voters are static: these two cannot change.
+            - {name: CONTROLLERS, value: "3"}
+            - {name: CONTROLLER_PODS, value: corelog}
+            - {name: DNS_DELAY_SECONDS, value: "65"}
+            - {name: XDG_CONFIG_HOME, value: /mnt/shared/config}
           ports:
             - {name: client, containerPort: 9092}
-            - {name: controller, containerPort: 9093}
             - {name: internal, containerPort: 9094}
+            - {name: controller, containerPort: 9093}
             - {name: admin, containerPort: 9644}
           # Restarts never depend on /health: they would bring back neither a quorum nor disk space.
           startupProbe:
-            tcpSocket: {port: admin}
+            exec:
+              command: [bash, /etc/corelog/chart/probe.sh, started]
             periodSeconds: 2
-            failureThreshold: 300
+            timeoutSeconds: 5
+            failureThreshold: 332
           livenessProbe:
             tcpSocket: {port: admin}
             periodSeconds: 10
             failureThreshold: 6
-          # Healthy and back in every ISR, so that an update or a drain can take the next pod. The image has no curl.
           readinessProbe:
             exec:
-              command:
-                - bash
-                - -c
-                - >-
-                  exec 3<>/dev/tcp/127.0.0.1/9644 && printf 'GET /health HTTP/1.0\r\n\r\n' >&3 &&
-                  grep -Ezq '^HTTP/1.[01] 200 .*"replicas_out_of_sync":0[,}]' <&3
+              command: [bash, /etc/corelog/chart/probe.sh, ready]
             periodSeconds: 5
             timeoutSeconds: 5
           # corelog runs one thread for each whole CPU of the limit. The memory limit includes the page cache.
           resources:
-            requests: {cpu: "2", memory: 4Gi}
-            limits: {cpu: "2", memory: 4Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            limits:
+              cpu: "2"
+              memory: 4Gi
+            requests:
+              cpu: "2"
+              memory: 4Gi
           volumeMounts:
             - {name: data, mountPath: /var/lib/kafka/data}
+            - {name: chart, mountPath: /etc/corelog/chart}
+            - {name: run, mountPath: /mnt/shared/config}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,0 +1,44 @@
+# What the scripts share. The pod's variables are their arguments.
+set -euo pipefail
+scripts=/etc/corelog/chart tls=/etc/corelog/tls users=/etc/corelog/users
+# It lasts as long as the pod. `corelog env:` reads server.properties here, and KAFKA_ variables override it.
+run=/mnt/shared/config
+id=${POD_NAME##*-}
+
+fail() { echo "$*" >&2; exit 1; }
+
+# The brokers to ask, without the one given. A name without a pod does no harm.
+brokers_except() {
+  local n list=
+  for n in 0 1 2 3; do [ "$n" = "$1" ] || list+=,$CLUSTER_NAME-$n.$DOMAIN:9094; done
+  echo "${list#,}"
+}
+
+# The node's own login, as client properties.
+node_login() {
+  [ -s $users/corelog-node ] || fail "The secret of auth.secretName needs the key corelog-node, with the nodes' password."
+  local password=$(<$users/corelog-node)
+  [[ $password =~ ^[A-Za-z0-9+/=_.-]+$ ]] || fail "The password of corelog-node may have only letters, digits and + / = _ . -"
+  echo "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"corelog-node\" password=\"$password\"${1:+ user_corelog-node=\"$password\"};"
+}
+
+write_client_properties() {
+  local login
+  echo "security.protocol=$SECURITY_PROTOCOL"
+  [ ! -d $tls ] || printf '%s\n' ssl.truststore.type=PEM ssl.truststore.location=$tls/ca.crt
+  [ ! -d $users ] || { login=$(node_login); printf '%s\n' sasl.mechanism=PLAIN "sasl.jaas.config=$login"; }
+} >$run/client.properties
+
+# ask SECONDS BROKERS TOOL ARGUMENT...
+ask() { timeout "$1" corelog "$3" --bootstrap-server "$2" --command-config $run/client.properties "${@:4}"; }
+
+# Prints the response to GET /health. The image has no curl.
+health() {
+  local request='GET /health HTTP/1.0\r\n\r\n'
+  if [ -d $tls ]; then
+    printf "$request" | openssl s_client -quiet -connect 127.0.0.1:9644 || true
+  else
+    { printf "$request" >&3 && cat <&3; } 3<>/dev/tcp/127.0.0.1/9644 || true
+  fi
+} 2>/dev/null
+is_healthy() { [[ $1 == HTTP/1.?\ 200* ]]; }

@@ -1,0 +1,79 @@
+# Decides whether an empty volume may be formatted. The config map NAME-cluster is the evidence: it has the cluster
+# id, the controllers, and a key for each node that has had a volume. The pods write it, so no upgrade resets it.
+account=/var/run/secrets/kubernetes.io/serviceaccount
+record=$CLUSTER_NAME-cluster
+record_path=/api/v1/namespaces/$POD_NAMESPACE/configmaps/$record
+controllers="$CONTROLLERS in $CONTROLLER_PODS"
+
+# api METHOD PATH [BODY [PATCH-TYPE]]: sets status and response.
+api() {
+  local body=${3:-} host=$KUBERNETES_SERVICE_HOST
+  [[ $host != *:* ]] || host=[$host]
+  response=$(printf '%s %s HTTP/1.0\r\nAuthorization: Bearer %s\r\nContent-Type: application/%s\r\nContent-Length: %d\r\n\r\n%s' \
+    "$1" "$2" "$(cat $account/token)" "${4:-merge-patch+json}" ${#body} "$body" |
+    timeout 5 openssl s_client -quiet -connect "$host:$KUBERNETES_SERVICE_PORT" -servername kubernetes.default.svc \
+      -CAfile $account/ca.crt -verify_hostname kubernetes.default.svc -verify_return_error 2>/dev/null) || true
+  status=${response%%$'\r'*} status=${status#* } status=${status:-nothing}
+  [[ $status == 20* ]]
+}
+field() { [[ ! $response =~ \""$1"\":\"?([^\",]*) ]] || echo "${BASH_REMATCH[1]}"; }
+
+# Reads the config map, after making or completing it. Of several pods the first wins, by resourceVersion.
+read_record() {
+  if ! api GET "$record_path"; then
+    [[ $status == 404* ]] && api PATCH "$record_path?fieldManager=corelog" \
+      "{apiVersion: v1, kind: ConfigMap, metadata: {name: \"$record\", labels: {app.kubernetes.io/name: \"$CLUSTER_NAME\"}}}" \
+      apply-patch+yaml || return
+  fi
+  [ -z "$(field controllers)" ] || return 0
+  local n version=$(field resourceVersion) cluster_id=$(field id) has_run=$volume_id nodes=
+  # With only an id, it was made by hand for an older manifest. If that was changed since, its nodes may have had volumes.
+  if [ -n "$cluster_id" ] && [ -z "$has_run" ]; then
+    api GET "/apis/apps/v1/namespaces/$POD_NAMESPACE/statefulsets/$CLUSTER_NAME" || return
+    [ "$(field generation)" = 1 ] || has_run=yes
+  fi
+  for ((n = 0; n < CONTROLLERS; n++)); do nodes+=${has_run:+,\"node-$((first_voter + n))\":\"formatted\"}; done
+  cluster_id=${cluster_id:-${volume_id:-${CLUSTER_ID:-$(corelog storage random-uuid)}}}
+  api PATCH "$record_path" \
+    "{\"metadata\":{\"resourceVersion\":\"$version\"},\"data\":{\"id\":\"$cluster_id\",\"controllers\":\"$controllers\"$nodes}}"
+}
+
+# Whether the others have all that this node has lost: the metadata, and a leader for each partition.
+others_have_the_data() {
+  local partitions
+  has_quorum || return
+  [ "$ROLE" = broker ] || return 0
+  partitions=$(ask 30 "$others" topics --describe 2>/dev/null) && ! grep -Eq "Leader: (none|-1|$node)\b" <<<"$partitions"
+}
+
+# Returns when the volume is formatted and recorded.
+prepare_volume() {
+  local volume_id recorded
+  is_new_node=
+  volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
+  while true; do
+    if ! read_record; then
+      # A node with data does not depend on the API server.
+      [[ -z $volume_id || $status == 409* ]] || { echo "Cannot use the config map $record. The API server said: $status"; return; }
+      waits "Cannot use the config map $record. The API server said: $status"
+      continue
+    fi
+    [ "$(field controllers)" = "$controllers" ] ||
+      fail "The controllers cannot change: the cluster has $(field controllers), and this pod is set up for $controllers."
+    export CLUSTER_ID=${CLUSTER_ID:-$(field id)}
+    recorded=$(field "node-$node")
+    [ -z "$volume_id" ] || break
+    case ${CORELOG_FORMAT:-} in
+      never) fail "The volume is empty, and CORELOG_FORMAT is never." ;;
+      if-empty) break ;;
+    esac
+    [ -n "$recorded" ] || { is_new_node=yes; break; }
+    ! others_have_the_data || break
+    waits "Not formatting: node $node has lost its volume, and the other nodes are down or lack some of its data. \
+Bring the volume back, or give up that data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
+  done
+  [ -n "$volume_id" ] || CORELOG_FORMAT=only corelog env:
+  until [ -n "$recorded" ] || api PATCH "$record_path" "{\"data\":{\"node-$node\":\"formatted\"}}"; do
+    waits "Cannot write the config map $record. The API server said: $status"
+  done
+}

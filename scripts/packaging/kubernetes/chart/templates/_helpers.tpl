@@ -1,0 +1,49 @@
+{{- /* The released manifest selects by app.kubernetes.io/name alone, so that label is the StatefulSet's name. */}}
+{{- define "corelog.metadata" -}}
+{{- $root := index . 0 -}}
+name: {{ $root.Release.Name }}{{ index . 1 }}
+namespace: {{ $root.Release.Namespace }}
+labels:
+  app.kubernetes.io/name: {{ $root.Release.Name }}
+  app.kubernetes.io/instance: {{ $root.Release.Name }}
+{{- end }}
+
+{{- define "corelog.controllers" -}}
+{{- if ne (toString .Values.controllers.count) "auto" }}{{ .Values.controllers.count }}
+{{- else if or .Values.controllers.separate (ge (int .Values.brokers.count) 3) }}3
+{{- else }}1
+{{- end }}
+{{- end }}
+
+{{- define "corelog.controllerPods" -}}
+{{ .Release.Name }}{{ if .Values.controllers.separate }}-controller{{ end }}
+{{- end }}
+
+{{- define "corelog.protocol" -}}
+{{ if .Values.auth.secretName }}SASL_{{ end }}{{ if .Values.tls.secretName }}SSL{{ else }}PLAINTEXT{{ end }}
+{{- end }}
+
+{{- /* One entry for each StatefulSet. */}}
+{{- define "corelog.sets" -}}
+sets:
+  - {role: broker, suffix: "", count: {{ .Values.brokers.count }}, values: {{ toJson .Values.brokers }}}
+  {{- if .Values.controllers.separate }}
+  - {role: controller, suffix: -controller, count: {{ include "corelog.controllers" . }}, values: {{ toJson .Values.controllers }}}
+  {{- end }}
+{{- end }}
+
+{{- /* The brokers' ports for applications, beside client. */}}
+{{- define "corelog.servicePorts" -}}
+{{- if .Values.registry.enabled }}
+registry: 8081
+{{- end }}
+{{- if .Values.mqtt.enabled }}
+mqtt: {{ if .Values.tls.secretName }}8883{{ else }}1883{{ end }}
+{{- end }}
+{{- end }}
+
+{{- /* Not empty if Helm sees that this upgrade removes brokers. helm template sees nothing. */}}
+{{- define "corelog.shrinks" -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- if and $running .Release.IsUpgrade (gt (int $running.spec.replicas) (int .Values.brokers.count)) }}yes{{ end }}
+{{- end }}

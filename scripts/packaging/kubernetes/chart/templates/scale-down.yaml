@@ -1,0 +1,65 @@
+{{- $name := .Release.Name }}
+{{- if include "corelog.shrinks" . }}
+{{- range $step, $when := dict "drain" "pre" "remove" "post" }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "corelog.metadata" (list $ (print "-" $step)) | nindent 2 }}
+  annotations:
+    # A rollback to this revision lowers the count again.
+    helm.sh/hook: {{ $when }}-upgrade,{{ $when }}-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  ttlSecondsAfterFinished: 86400
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: {{ $name }}-resize}
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      {{- include "corelog.pod" $ | nindent 6 }}
+      containers:
+        - name: {{ $step }}
+          {{- include "corelog.container" $ | nindent 10 }}
+          command: [bash, /etc/corelog/chart/resize.sh, {{ $step }}, {{ quote $.Values.brokers.count }}]
+          env:
+            {{- include "corelog.variables" $ | nindent 12 }}
+          resources:
+            requests: {cpu: 50m, memory: 128Mi}
+            limits: {cpu: "1", memory: 1Gi}
+          volumeMounts:
+            {{- include "corelog.mounts" $ | nindent 12 }}
+{{- end }}
+{{- end }}
+{{- if and .Values.scaleDown.guard (gt (int .Values.brokers.count) 1) }}
+{{- $global := printf "%s.%s.scale-down" $name .Release.Namespace }}
+---
+# helm template, kubectl scale and most rollbacks run no drain. Scaling to 0 only stops the cluster.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $global }}
+spec:
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: {{ quote .Release.Namespace }}}
+    resourceRules:
+      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [statefulsets, statefulsets/scale], resourceNames: [{{ $name }}]}
+  variables:
+    - {name: before, expression: "oldObject.spec.?replicas.orValue(0)"}
+    - {name: after, expression: "object.spec.?replicas.orValue(0)"}
+    - {name: drainedTo, expression: "object.metadata.?annotations[?'corelog/drained-to'].orValue('')"}
+  validations:
+    - expression: variables.after >= variables.before || variables.after == 0 || variables.drainedTo == string(variables.after)
+      message: Brokers must be drained before they are removed. Use helm upgrade, or see docs/start/KUBERNETES.md#add-or-remove-brokers
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $global }}
+spec:
+  policyName: {{ $global }}
+  validationActions: [Deny]
+{{- end }}

@@ -1,0 +1,141 @@
+{{- range (include "corelog.sets" . | fromYaml).sets }}
+{{- $name := print $.Release.Name .suffix }}
+{{- $selector := printf "{app.kubernetes.io/name: %s}" $name }}
+{{- $isBroker := eq .role "broker" }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "corelog.metadata" (list $ .suffix) | nindent 2 }}
+  {{- if and $isBroker (or $.Values.scaleDown.drainedTo (include "corelog.shrinks" $)) }}
+  annotations:
+    corelog/drained-to: {{ quote .count }}
+  {{- end }}
+spec:
+  serviceName: {{ $name }}
+  replicas: {{ .count }}
+  # OrderedReady would wait for the first pod, which waits for a second voter.
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  selector:
+    matchLabels: {{ $selector }}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: {{ $name }}
+        app.kubernetes.io/instance: {{ $.Release.Name }}
+      annotations:
+        corelog/properties-checksum: {{ include "corelog.properties" (list $ .role) | sha256sum | quote }}
+        {{- with $.Values.pods.annotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      # A stop moves the leaders and flushes the logs.
+      terminationGracePeriodSeconds: 300
+      serviceAccountName: {{ $.Release.Name }}-node
+      automountServiceAccountToken: true
+      {{- include "corelog.pod" $ | nindent 6 }}
+      {{- if $.Values.pods.onePerMachine }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{ $selector }}
+      {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: {{ $.Values.racks.nodeLabel }}
+          maxSkew: 1
+          whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" $.Values.racks.enabled }}
+          labelSelector:
+            matchLabels: {{ $selector }}
+        # Pods share a machine only if there are more pods than machines.
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{ $selector }}
+      containers:
+        - name: corelog
+          {{- include "corelog.container" $ | nindent 10 }}
+          command: [bash, /etc/corelog/chart/start.sh]
+          # A KAFKA_ variable sets any key.
+          env:
+            {{- include "corelog.variables" $ | nindent 12 }}
+            - {name: ROLE, value: {{ .role }}}
+            # The voters are static: these two cannot change.
+            - {name: CONTROLLERS, value: {{ include "corelog.controllers" $ | quote }}}
+            - {name: CONTROLLER_PODS, value: {{ include "corelog.controllerPods" $ }}}
+            - {name: DNS_DELAY_SECONDS, value: {{ ternary 0 $.Values.dnsDelaySeconds (eq (int .count) 1) | quote }}}
+            - {name: XDG_CONFIG_HOME, value: /mnt/shared/config}
+            {{- if and $isBroker $.Values.racks.enabled }}
+            - {name: RACK_LABEL, value: {{ quote $.Values.racks.nodeLabel }}}
+            - name: NODE_NAME
+              valueFrom:
+                fieldRef: {fieldPath: spec.nodeName}
+            {{- end }}
+            {{- if and $isBroker $.Values.external.enabled }}
+            - {name: EXTERNAL_HOST, value: {{ quote $.Values.external.host }}}
+            - {name: EXTERNAL_PORT, value: {{ quote $.Values.external.port }}}
+            - {name: EXTERNAL_PORT_STEP, value: {{ ternary 1 0 (eq $.Values.external.type "NodePort") | quote }}}
+            {{- end }}
+          {{- if and $.Values.tieredStorage.enabled $.Values.tieredStorage.secretName }}
+          envFrom:
+            - secretRef: {name: {{ quote $.Values.tieredStorage.secretName }}}
+          {{- end }}
+          ports:
+            {{- if $isBroker }}
+            - {name: client, containerPort: 9092}
+            - {name: internal, containerPort: 9094}
+            {{- if $.Values.external.enabled }}
+            - {name: external, containerPort: 9095}
+            {{- end }}
+            {{- range $port, $number := include "corelog.servicePorts" $ | fromYaml }}
+            - {name: {{ $port }}, containerPort: {{ $number }}}
+            {{- end }}
+            {{- end }}
+            - {name: controller, containerPort: 9093}
+            - {name: admin, containerPort: 9644}
+          # Restarts never depend on /health: they would bring back neither a quorum nor disk space.
+          startupProbe:
+            exec:
+              command: [bash, /etc/corelog/chart/probe.sh, started]
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: {{ add 300 (div $.Values.dnsDelaySeconds 2) }}
+          livenessProbe:
+            tcpSocket: {port: admin}
+            periodSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            exec:
+              command: [bash, /etc/corelog/chart/probe.sh, ready]
+            periodSeconds: 5
+            timeoutSeconds: 5
+          # corelog runs one thread for each whole CPU of the limit. The memory limit includes the page cache.
+          resources:
+            {{- toYaml .values.resources | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/kafka/data}
+            {{- include "corelog.mounts" $ | nindent 12 }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .values.storage.size }}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "corelog.metadata" (list $ .suffix) | nindent 2 }}
+spec:
+  # One less than the replicas. maxUnavailable would allow an eviction also after the set was scaled down by hand.
+  minAvailable: {{ sub .count 1 }}
+  selector:
+    matchLabels: {{ $selector }}
+{{- end }}

@@ -1,0 +1,107 @@
+"""The chart on Kubernetes: one node, and what keeps the data safe. The commands are those of docs/start/KUBERNETES.md."""
+
+import pytest
+
+from harness.observe import eventually
+
+pytestmark = [pytest.mark.kubernetes, pytest.mark.timeout(1200)]
+
+
+def test_without_values_one_node_serves_and_its_data_outlasts_the_release(namespace, release):
+    assert release.follow("install").out.endswith("hello\n")
+    cluster_id = release.cluster_id()
+    release.follow("uninstall")
+    release.shell("helm install corelog ./chart --wait")
+    assert (release.cluster_id(), release.records("orders", 1)) == (cluster_id, ["hello"])
+
+    release.lose_volumes("corelog-0")
+    release.shell("helm upgrade corelog ./chart")
+    release.wait_for_log("corelog-0", "Not formatting: node 0 has lost its volume")
+    assert "meta.properties" not in namespace.execute("corelog-0", "ls", "/var/lib/kafka/data").out
+
+
+@pytest.mark.long
+def test_deleting_the_data_allows_a_new_cluster(release):
+    release.follow("install")
+    cluster_id = release.cluster_id()
+    release.follow("uninstall")
+    release.follow("delete")
+    release.follow("install")
+    assert release.cluster_id() != cluster_id
+
+
+@pytest.mark.long
+def test_applying_the_template_keeps_the_id_and_formats_over_no_lost_cluster(namespace, release):
+    pods = ["corelog-0", "corelog-1", "corelog-2"]
+    release.set({"brokers.count": 3, "dnsDelaySeconds": 0}).apply_template()
+    namespace.wait_until_ready(*pods)
+    cluster_id, before = release.cluster_id(), release.pods()
+    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.apply_template()
+    assert namespace.get("statefulset", "corelog")["metadata"]["generation"] == 1 and release.pods() == before
+
+    release.follow("lost-volume")
+    namespace.wait_until_ready("corelog-1")
+    assert (release.cluster_id(), release.replicas("orders"), release.records("orders", 1)) == (cluster_id, {0, 1, 2}, ["kept"])
+
+    # The others lack this topic, so its loss needs consent.
+    release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "1")
+    release.follow("lost-volume")
+    release.wait_for_log("corelog-1", "Not formatting")
+    eventually(lambda: "Startup probe failed: Not formatting" in namespace.kubectl("events").out, "the reason in an event", pause=1)
+    release.follow("give-up")
+    eventually(lambda: 1 in release.replicas("orders"), "node 1 is in sync", 120, pause=1)
+
+    release.lose_volumes(*pods)
+    release.set({"brokers.count": 4, "config": {"num.partitions": 2}}).apply_template()
+    for pod in pods:
+        release.wait_for_log(pod, "Not formatting")
+        assert "meta.properties" not in namespace.execute(pod, "ls", "/var/lib/kafka/data").out
+
+
+@pytest.mark.long
+def test_brokers_that_all_lost_their_volumes_do_not_format_under_living_controllers(namespace, release):
+    release.set({"brokers.count": 2, "controllers.separate": True, "controllers.count": 3, "dnsDelaySeconds": 0}).install()
+    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.lose_volumes("corelog-controller-1")
+    namespace.wait_until_ready("corelog-controller-1")
+    assert release.records("orders", 1) == ["kept"]
+    release.lose_volumes("corelog-0", "corelog-1")
+    for pod in "corelog-0", "corelog-1":
+        release.wait_for_log(pod, "Not formatting")
+
+
+@pytest.mark.long
+def test_one_node_gets_more_brokers_but_no_more_controllers(namespace, release):
+    release.follow("install")
+    refused = release.set({"brokers.count": 3}).follow("change", check=False)
+    assert "The controllers cannot change: the cluster has 1 in corelog" in refused.err
+    # Two empty voters could elect each other.
+    release.apply_template()
+    for pod in "corelog-1", "corelog-2":
+        release.wait_for_log(pod, "The controllers cannot change")
+    assert release.records("orders", 1) == ["hello"]
+
+    release.set({"controllers.count": 1, "dnsDelaySeconds": 0}).apply_template()
+    namespace.kubectl("delete", "pod", "corelog-1", "corelog-2")
+    release.shell("kubectl rollout status statefulset/corelog")
+    assert (release.brokers(), release.records("orders", 1)) == ({0, 1, 2}, ["hello"])
+
+
+@pytest.mark.long
+def test_brokers_are_removed_only_after_a_drain(namespace, release):
+    release.set({"brokers.count": 5}).apply_template()
+    namespace.wait_until_ready(*(f"corelog-{n}" for n in range(5)))
+    release.tool("topics", "--create", "--topic", "orders", "--partitions", "10")
+    load = namespace.load("corelog-bootstrap:9092", "orders")
+    assert "must be drained" in namespace.kubectl("scale", "statefulset/corelog", "--replicas=4", check=False).err
+    assert "must be drained" in release.set({"brokers.count": 3}).apply_template(check=False).err
+    assert len(release.pods()) == 5
+
+    release.tool("topics", "--create", "--topic", "wide", "--replication-factor", "4")
+    assert "cannot do with 3 brokers" in release.follow("shrink", check=False).err
+    assert "drain." not in release.tool("configs", "--describe", "--entity-type", "brokers", "--entity-default")
+    release.tool("topics", "--delete", "--topic", "wide")
+    release.follow("shrink")
+    assert release.brokers() == release.replicas("orders") == {0, 1, 2}
+    load.finish()
