@@ -7,6 +7,7 @@ pub mod logging;
 mod replica;
 pub mod restart;
 mod sandbox;
+mod strimzi;
 
 use corelog_cli::container::{self, Formatted};
 use corelog_cli::doctor;
@@ -25,6 +26,7 @@ fn start_services(node: &LocalNode) {
     corelog_http::registry::start(node);
     catalog::start(node);
     corelog_mqtt::Mqtt::start(node);
+    strimzi::start(node);
 }
 
 fn describe_machine() -> Option<String> {
@@ -46,6 +48,7 @@ fn serve(config: Config) -> Result<(), Failure> {
     if container::format_if_told(&config).map_err(Failure)? == Formatted::Exit {
         return Ok(());
     }
+    corelog_cli::strimzi::prepare_volumes(&config).map_err(Failure)?;
     let running = start(config, session).map_err(sandbox::explain)?;
     if !topics.is_empty() {
         running.handle.create_topics_when_ready(topics);

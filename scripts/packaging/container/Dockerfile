@@ -55,5 +55,13 @@ CMD ["/etc/confluent/docker/run"]
 FROM drop-in AS drop-in-bitnami
 USER 1001:0
 
+# For spec.kafka.image of Strimzi's operator, which names the command and the probes (docs/start/STRIMZI.md).
+FROM installed AS strimzi
+COPY scripts/packaging/container/strimzi /usr/share/corelog/strimzi
+RUN /usr/share/corelog/strimzi/setup.sh
+USER 1001
+WORKDIR /opt/kafka
+CMD ["/opt/kafka/kafka_run.sh"]
+
 # The last stage is what a build without --target gives.
 FROM corelog

@@ -1,6 +1,6 @@
-//! Loads a node's configuration from its properties file or from a container's environment.
+//! Loads a node's configuration from its properties file from a container's environment, or from a pod of Strimzi.
 
-use crate::container;
+use crate::{container, strimzi};
 use corelog_config::{Config, ConfigError, Given, Outside};
 use corelog_ring::fs;
 use std::path::{Path, PathBuf};
@@ -20,10 +20,16 @@ pub fn load(file: Option<PathBuf>, overrides: Vec<(String, String)>) -> Result<C
         let bytes = fs::read(Path::new("/proc/sys/kernel/hostname")).unwrap_or_default();
         String::from_utf8_lossy(&bytes).trim().to_owned()
     };
-    let outside =
-        Outside { read_file: &|path| fs::read(path), env: &|name| std::env::var(name).ok(), hostname: &hostname };
+    let outside = Outside {
+        read_file: &|path| fs::read(path),
+        env: &|name| std::env::var(name).ok(),
+        hostname: &hostname,
+        kubernetes: None,
+    };
     let config = if file.as_deref() == Some(Path::new(container::ENVIRONMENT)) {
         container::load(overrides, &outside)
+    } else if let Some(file) = file.as_deref().filter(|file| strimzi::input_dir(file).is_some()) {
+        strimzi::load(file, overrides, &outside)
     } else {
         Given { file: file.map(read).transpose().map_err(ConfigError::new)?, overrides }.config(&outside)
     };

@@ -17,6 +17,7 @@ pub mod registry_client;
 pub mod remote_ownership;
 mod service;
 pub mod storage;
+pub mod strimzi;
 mod switch;
 pub mod takeover;
 mod time;

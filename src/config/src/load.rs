@@ -15,7 +15,12 @@ pub struct Outside<'a> {
     pub env: &'a dyn Fn(&str) -> Option<String>,
     /// This machine's name, which a listener without a host advertises.
     pub hostname: &'a dyn Fn() -> String,
+    /// For Strimzi's providers; `None` outside its pods.
+    pub kubernetes: Option<&'a ReadKubernetes<'a>>,
 }
+
+/// From `secrets` or `configmaps`, `namespace/name` and a key to the value.
+pub type ReadKubernetes<'a> = dyn Fn(&str, &str, &str) -> io::Result<String> + 'a;
 
 impl Outside<'_> {
     /// A machine without files and variables, called localhost.
@@ -23,6 +28,7 @@ impl Outside<'_> {
         read_file: &|_| Err(io::Error::from(io::ErrorKind::NotFound)),
         env: &|_| None,
         hostname: &|| String::new(),
+        kubernetes: None,
     };
 }
 

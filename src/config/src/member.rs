@@ -39,6 +39,9 @@ pub struct MemberConfig {
     pub registration_timeout: Duration,
     /// `controlled.shutdown.enable`.
     pub controlled_shutdown: bool,
+    /// `corelog.controlled.shutdown.timeout.ms`. Leaderships move with the first heartbeat. The rest is waiting for every
+    /// other broker to have seen that.
+    pub controlled_shutdown_timeout: Duration,
     /// `log.dir.failure.timeout.ms`.
     pub log_dir_failure_timeout: Duration,
     /// `corelog.log.dir.stall.timeout.ms`.
@@ -71,6 +74,7 @@ impl MemberConfig {
             session_timeout: duration("broker.session.timeout.ms"),
             registration_timeout: duration("initial.broker.registration.timeout.ms"),
             controlled_shutdown: s.flag("controlled.shutdown.enable"),
+            controlled_shutdown_timeout: duration("corelog.controlled.shutdown.timeout.ms"),
             log_dir_failure_timeout: duration("log.dir.failure.timeout.ms"),
             log_dir_stall_timeout: duration("corelog.log.dir.stall.timeout.ms"),
             repair_reader_wait: duration("corelog.repair.reader.wait.ms"),

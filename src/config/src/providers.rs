@@ -15,6 +15,8 @@ enum Kind {
     Directory,
     /// An environment variable.
     Env,
+    /// A key of a Kubernetes object of this resource.
+    Kubernetes(&'static str),
 }
 
 struct Provider {
@@ -57,6 +59,8 @@ fn provider(name: String, given: &BTreeMap<String, String>) -> Result<Provider, 
         Some("FileConfigProvider") => Kind::File,
         Some("DirectoryConfigProvider") => Kind::Directory,
         Some("EnvVarConfigProvider") => Kind::Env,
+        Some("KubernetesSecretConfigProvider") => Kind::Kubernetes("secrets"),
+        Some("KubernetesConfigMapConfigProvider") => Kind::Kubernetes("configmaps"),
         _ => {
             return Err(format!(
                 "Invalid value {class} for configuration {class_key}: corelog supports the FileConfigProvider, the \
@@ -64,6 +68,12 @@ fn provider(name: String, given: &BTreeMap<String, String>) -> Result<Provider, 
             ));
         }
     };
+    let separator_key = format!("{KEY}.{name}.param.separator");
+    if matches!(kind, Kind::Kubernetes(_)) && given.contains_key(&separator_key) {
+        return Err(format!(
+            "{separator_key} is not supported: line breaks separate the values that a pattern matches"
+        ));
+    }
     let pattern_key = format!("{KEY}.{name}.param.allowlist.pattern");
     let compile = |text: &String| {
         JavaRegex::new(text.trim()).map_err(|e| format!("Invalid value {text} for configuration {pattern_key}: {e}"))
@@ -103,6 +113,10 @@ impl Provider {
                 Err(format!("{key} does not match {KEY}.{}.param.allowlist.pattern", self.name))
             }
             Kind::Env => (outside.env)(key).ok_or_else(|| format!("the environment variable {key} is not set")),
+            Kind::Kubernetes(resource) => {
+                let read = outside.kubernetes.ok_or("Strimzi's providers work only in corelog's image for Strimzi")?;
+                read(resource, path, key).map_err(|error| error.to_string())
+            }
             Kind::File => {
                 let bytes = self.read(Path::new(path), outside)?;
                 let map = properties::parse(&bytes).map_err(|reason| format!("{path}: {reason}"))?;

@@ -105,12 +105,16 @@ pub(super) fn key_of_listener(name: &str) -> Option<&'static KeyDef> {
     tails.filter(|tail| FAMILIES.iter().any(|family| tail.starts_with(family))).find_map(|key| Table::broker().get(key))
 }
 
+/// It adds the token to a principal, for authorizers that corelog refuses. The names are those of Kafka's builder.
+const STRIMZI_PRINCIPAL_BUILDER: &str = "io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder";
+
 /// Whether a key guards something.
 fn is_guard(name: &str, text: &str) -> bool {
     let plain = key_of_listener(name).map_or(name, |key| key.name);
     let known = Table::broker().get(plain);
     let guards = known.is_some_and(|key| key.treatment == Treatment::Guard) || plain == OLD_TOKEN_KEY;
-    guards && !known.is_some_and(|key| is_default(key, text)) && !text.trim().is_empty()
+    let is_built_in = plain == "principal.builder.class" && text.trim() == STRIMZI_PRINCIPAL_BUILDER;
+    guards && !is_built_in && !known.is_some_and(|key| is_default(key, text)) && !text.trim().is_empty()
 }
 
 fn refusal(name: &str) -> String {

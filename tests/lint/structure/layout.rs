@@ -61,7 +61,7 @@ pub const MODULES: &[(&str, &[&str])] = &[
             "service",
         ],
     ),
-    ("http", &["http_server", "users", "admin", "registry"]),
+    ("http", &["http_server", "users", "admin", "registry", "strimzi_agent"]),
     (
         "cli",
         &[
@@ -80,6 +80,7 @@ pub const MODULES: &[(&str, &[&str])] = &[
             "backup",
             "bucket_restore",
             "container",
+            "strimzi",
             "config_file",
             "control",
             "service",

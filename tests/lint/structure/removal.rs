@@ -6,7 +6,7 @@ const CALLS: [&str; 7] =
     ["remove_file", "remove_dir", "remove_dir_all", "rename", "rename_unsynced", "set_len", "clear_first_block"];
 
 /// Who makes such calls, and on which files.
-const ALLOWED: [(&str, &str); 11] = [
+const ALLOWED: [(&str, &str); 12] = [
     ("src/ring", "it implements them"),
     ("src/log/src/removal/disk.rs", "logs and journals"),
     ("src/log/src/directories/reserve.rs", "reserved space"),
@@ -18,6 +18,7 @@ const ALLOWED: [(&str, &str); 11] = [
     ("src/cli/src/bucket_restore/write.rs", "meta.properties"),
     ("src/cli/src/cluster_setup/directory.rs", "properties and certificates"),
     ("src/cli/src/doctor/metadata_disk.rs", "its probe file"),
+    ("src/cli/src/strimzi/volumes.rs", "the metadata log, once its copy on another volume is durable"),
 ];
 
 fn calls(code: &str) -> Vec<&'static str> {

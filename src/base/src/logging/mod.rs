@@ -82,6 +82,15 @@ pub fn set<'a>(changes: impl Iterator<Item = (&'a str, Option<&'a str>)>) {
     }
 }
 
+/// Replaces the configured levels. Those given by [`set`] still override them.
+pub fn configure(configured: LevelMap) {
+    let Some(log) = LOG.get() else { return };
+    let mut levels = lock(&log.levels);
+    levels.configured = configured;
+    // Fails only without a subscriber.
+    let _ = log.filter.reload(LoggerFilter(levels.targets()));
+}
+
 /// Passes the levels given by [`set`] to `write`, as text for [`parse_levels`]. Calls take turns, so the newest levels are
 /// written last. Blocking.
 ///

@@ -24,7 +24,10 @@ const GROUPS: &[(&str, &str)] = &[
         "node balancer reassign-partitions leader-election log-dirs cluster metadata-quorum features acls \
          delegation-tokens client-metrics broker-api-versions",
     ),
-    ("Setting up", "size cluster-setup storage takeover hand-back restart env-properties shell-files scripts"),
+    (
+        "Setting up",
+        "size cluster-setup storage takeover hand-back strimzi-check restart env-properties shell-files scripts",
+    ),
     ("Recovery", "backup restore accept-recovery replica stray-logs replay-journal verify dump-log metadata-shell"),
     (
         "Testing",

@@ -15,6 +15,7 @@ pub const TOOLS: &[Tool] = &[
     local::replay_journal::TOOL,
     local::takeover::TOOL,
     super::switch::HAND_BACK,
+    local::strimzi_check::TOOL,
     local::doctor::TOOL,
     local::restart::RESTART,
     local::size::TOOL,

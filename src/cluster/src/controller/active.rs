@@ -36,6 +36,8 @@ pub struct ActiveController {
     recovery: Recovery,
     last_tick: Instant,
     preferred_election: Periodic,
+    /// Until then clients may hold the old address of a broker that has registered, and could not reach it as a leader.
+    addresses_known_at: Instant,
     unclean_election: Periodic,
     handover_requests: Periodic,
     /// Where [`handover::repeat_requests`] goes on.
@@ -70,6 +72,7 @@ impl ActiveController {
             recovery: Recovery::default(),
             last_tick: now.mono,
             preferred_election: periodic(config.preferred_election_interval),
+            addresses_known_at: now.mono.plus(config.dns_cache),
             unclean_election: periodic(config.unclean_election_interval),
             handover_requests: periodic(Some(handover::REPEAT_INTERVAL)),
             next_handover: 0,
@@ -101,7 +104,9 @@ impl ActiveController {
             handover::repeat_requests(&mut draft, &mut self.next_handover);
             true
         });
-        self.preferred_election.run(now, || elections::elect_preferred_leaders(&mut draft));
+        if now.mono >= self.addresses_known_at {
+            self.preferred_election.run(now, || elections::elect_preferred_leaders(&mut draft));
+        }
         self.token_expiry.run(now, || {
             let swept = delegation_tokens::sweep(image, now.wall);
             draft.extend(swept.records);
@@ -136,6 +141,9 @@ impl ActiveController {
             other.into_iter().for_each(|broker| self.sessions.note_expiry(broker));
             registration::register_broker(&mut draft, request, quorum)
         };
+        if response.is_ok() {
+            self.addresses_known_at = now.mono.plus(self.config.dns_cache);
+        }
         draft.finish(response)
     }
 

@@ -21,7 +21,7 @@ fn expanded(value: &str, more: &[(&str, &str)]) -> Result<Config, String> {
         _ => Err(io::Error::from(io::ErrorKind::NotFound)),
     };
     let env = |name: &str| (name == "RACK").then(|| "r4".to_owned());
-    let outside = Outside { read_file: &read_file, env: &env, hostname: &String::new };
+    let outside = Outside { read_file: &read_file, env: &env, ..Outside::NOTHING };
     Given { file: None, overrides }.config(&outside).map_err(|error| error.to_string())
 }
 

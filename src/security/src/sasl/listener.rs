@@ -1,5 +1,6 @@
 //! From the `sasl.*` keys to the mechanisms of each listener (`SaslChannelBuilder`).
 
+use super::oauth::strimzi::{self, StrimziOptions, StrimziValidator};
 use super::oauth::{OAuthBearer, SignedValidator, UnsecuredValidator};
 use super::plain::Plain;
 use super::scram::Scram;
@@ -43,6 +44,15 @@ const SUPPORTED: [Supported; 5] = [
     },
     Supported { name: "GSSAPI", module: jaas::KERBEROS_MODULE, handlers: &["authenticator.SaslServerCallbackHandler"] },
 ];
+
+impl Supported {
+    fn named(name: &str, settings: &SecuritySettings) -> Result<&'static Self, String> {
+        SUPPORTED.iter().find(|supported| supported.name == name).ok_or_else(|| {
+            let all = SUPPORTED.map(|supported| supported.name).join(", ");
+            settings.invalid(MECHANISMS, format!("{name} is not one of {all}"))
+        })
+    }
+}
 
 /// SASL as the broker was started with it.
 #[derive(Default)]
@@ -98,7 +108,9 @@ impl SaslConfig {
         for listener in listeners.broker.iter().filter(|listener| listener.protocol.uses_sasl()) {
             let name = &listener.name;
             if !config.listeners.contains_key(name) {
-                let loaded = config.load_listener(name, &SecuritySettings::of_live_listener(live, name), java);
+                let settings = SecuritySettings::of_live_listener(live, name);
+                let loaded =
+                    check_strimzi_is_static(&settings, live).and_then(|()| config.load_listener(name, &settings, java));
                 let loaded = loaded.map_err(|reason| SaslConfigError::Listener { listener: name.clone(), reason })?;
                 config.listeners.insert(name.clone(), Arc::new(loaded));
             }
@@ -119,10 +131,7 @@ impl SaslConfig {
     ) -> Result<SaslListener, String> {
         let mut enabled: Vec<Enabled> = Vec::new();
         for name in settings.list(MECHANISMS) {
-            let Some(supported) = SUPPORTED.iter().find(|supported| supported.name == name) else {
-                let all = SUPPORTED.map(|supported| supported.name).join(", ");
-                return Err(settings.invalid(MECHANISMS, format!("{name} is not one of {all}")));
-            };
+            let supported = Supported::named(&name, settings)?;
             if enabled.iter().all(|other| other.name != name) {
                 let settings = settings.of_mechanism(&name);
                 enabled.push(Enabled {
@@ -178,6 +187,12 @@ impl SaslConfig {
         module: &LoginModule,
         java: &JavaOptions,
     ) -> Result<OAuthBearer, String> {
+        if names_strimzi(settings) {
+            let options = StrimziOptions::of(settings, module, java, &|name| std::env::var(name).ok());
+            let validator = StrimziValidator::new(&options, java)?;
+            self.key_sources.push(validator.source.clone());
+            return Ok(OAuthBearer::Strimzi(validator));
+        }
         let handler = settings.text(HANDLER).and_then(|class| class.strip_prefix(KAFKA_PACKAGE));
         let names_signed = handler.is_some_and(|class| SIGNED_HANDLERS.contains(&class));
         if names_signed && settings.is_prefixed(HANDLER) {
@@ -202,14 +217,54 @@ impl SaslConfig {
     }
 }
 
+/// The mechanisms, classes and options of a listener that would refuse the start, a sentence each. It reads no key
+/// store, and asks no provider. `env` has the node's environment variables.
+pub fn unsupported(
+    listener: &str,
+    settings: &SecuritySettings,
+    java: &JavaOptions,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Vec<String> {
+    let of_mechanism = |name: String| {
+        let (supported, settings) = (Supported::named(&name, settings)?, settings.of_mechanism(&name));
+        let modules = jaas::server_modules(&settings, listener, &name, java)?;
+        let mut found = Vec::from_iter(check_classes(supported, &settings, &modules).err());
+        for module in modules.iter().filter(|it| it.class == jaas::OAUTHBEARER_MODULE && names_strimzi(&settings)) {
+            found.extend(StrimziOptions::of(&settings, module, java, env).refusals());
+        }
+        Ok(found)
+    };
+    settings.list(MECHANISMS).into_iter().flat_map(|name| of_mechanism(name).unwrap_or_else(|why| vec![why])).collect()
+}
+
+/// `settings` are those of a mechanism.
+fn names_strimzi(settings: &SecuritySettings) -> bool {
+    settings.is_prefixed(HANDLER) && settings.text(HANDLER) == Some(strimzi::VALIDATOR_HANDLER)
+}
+
+/// Strimzi's handler has its URL in the JAAS entry, and no request may make the broker fetch a URL of the client's choice.
+fn check_strimzi_is_static(listener: &SecuritySettings, live: &LiveSettings) -> Result<(), String> {
+    let settings = listener.of_mechanism("OAUTHBEARER");
+    let is_dynamic = |name: &&str| [true, false].into_iter().any(|for_all| live.set_for(for_all).contains_key(*name));
+    match [HANDLER, "sasl.jaas.config"].map(|key| settings.name(key)).into_iter().find(is_dynamic) {
+        Some(name) if names_strimzi(&settings) => {
+            Err(format!("{name} cannot be set dynamically with Strimzi's OAuth handler"))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// A class that is not Kafka's own may keep somebody out whom corelog would let in.
 fn check_classes(supported: &Supported, settings: &SecuritySettings, modules: &[LoginModule]) -> Result<(), String> {
     if let Some(foreign) = modules.iter().find(|module| SUPPORTED.iter().all(|known| known.module != module.class)) {
         let (name, class) = (supported.name, foreign.class.escape_debug());
         return Err(format!("the JAAS configuration (sasl.jaas.config) of {name} names {class}: {NO_JAVA}"));
     }
-    for key in [HANDLER, "sasl.login.class", "sasl.login.callback.handler.class", "sasl.client.callback.handler.class"]
-    {
+    let uses_strimzi = supported.name == "OAUTHBEARER" && names_strimzi(settings);
+    for key in [HANDLER, "sasl.login.class", strimzi::LOGIN_KEY, "sasl.client.callback.handler.class"] {
+        if uses_strimzi && (key == HANDLER || (key == strimzi::LOGIN_KEY && strimzi::has_login_handler(settings))) {
+            continue;
+        }
         // Without the mechanism's prefix Kafka ignores the handler, so it may be another mechanism's.
         let fits = |class: &str| key != HANDLER || !settings.is_prefixed(key) || supported.handlers.contains(&class);
         if settings.text(key).is_some_and(|class| !class.strip_prefix(KAFKA_PACKAGE).is_some_and(fits)) {

@@ -12,6 +12,7 @@ pub mod shell_files;
 pub mod size;
 pub mod storage;
 pub mod stray_logs;
+pub mod strimzi_check;
 pub mod takeover;
 pub mod verify;
 

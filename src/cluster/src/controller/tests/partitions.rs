@@ -176,6 +176,19 @@ fn preferred_leaders_return_a_thousand_at_a_time() {
 }
 
 #[test]
+fn preferred_leaders_return_only_when_clients_can_resolve_a_new_broker() {
+    let mut cluster = Cluster::with_keys(3, 30, &[("corelog.dns.cache.ms", "65000")]);
+    let topic_id = cluster.node.image().partitions().next().unwrap().0.topic_id;
+    cluster.node.apply(vec![PartitionChangeRecord { topic_id, leader: 2, ..Default::default() }.into()]);
+    cluster.pass(290, &[1, 2, 3]);
+    cluster.register(&super::quorum::registration(4, 1)).unwrap();
+    for (seconds, left) in [(64, 1), (1, 0)] {
+        cluster.pass(seconds, &[1, 2, 3]);
+        assert_eq!(cluster.node.image().imbalanced_partition_count(), left);
+    }
+}
+
+#[test]
 fn each_wrong_isr_gets_its_error() {
     use ErrorCode::*;
     type Edit = fn(&mut PartitionData);

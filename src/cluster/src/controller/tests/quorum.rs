@@ -37,7 +37,11 @@ pub fn registration(id: i32, incarnation: u8) -> BrokerRegistrationRequest {
 impl Cluster {
     /// Unfenced brokers 1 to `brokers`, and a partition `t-0` on 1, 2 and 3 that needs two in-sync replicas.
     pub fn new(brokers: i32, metadata_version: i16) -> Self {
-        let config = Config::from_overrides(&[("min.insync.replicas", "2")]).unwrap();
+        Self::with_keys(brokers, metadata_version, &[])
+    }
+
+    pub fn with_keys(brokers: i32, metadata_version: i16, keys: &[(&str, &str)]) -> Self {
+        let config = Config::from_overrides(&[&[("min.insync.replicas", "2")], keys].concat()).unwrap();
         let mut node =
             Node { loader: Loader::default(), config, draws: 0, unreachable: Vec::new(), mode: Mode::Quorum };
         let now = Now { mono: Instant(1 << 50), ..Now::default() };

@@ -3,15 +3,15 @@
 use super::jwks::KeySet;
 use super::jwt::Jwt;
 use crate::http;
-use crate::jaas::{JavaOptions, LoginModule};
-use corelog_base::file_text;
+use crate::jaas::JavaOptions;
+use corelog_base::{Instant, file_text};
 use corelog_config::SecuritySettings;
-use corelog_ring::fs;
+use corelog_ring::{clock, fs};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+pub(super) const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 const JWKS_BYTES_MAX: u64 = 1 << 20;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,6 +25,7 @@ pub struct KeySource {
     name: String,
     location: Location,
     keys: Mutex<Arc<KeySet>>,
+    read_at: Mutex<Option<Instant>>,
     /// Time between two reads in the background.
     pub refresh_interval: Duration,
     /// The first wait after a failed read.
@@ -50,8 +51,12 @@ pub enum JwksError {
 }
 
 impl KeySource {
-    /// It has no keys before the first [`reload`](Self::reload).
-    pub(super) fn new(settings: &SecuritySettings, module: &LoginModule, java: &JavaOptions) -> Result<Self, String> {
+    /// It has no keys before the first [`reload`](Self::reload). `options` are those of the JAAS entry.
+    pub(super) fn new(
+        settings: &SecuritySettings,
+        options: &[(&str, &str)],
+        java: &JavaOptions,
+    ) -> Result<Self, String> {
         let url = settings.text(URL).ok_or_else(|| format!("{URL} must be set, so that signatures can be verified"))?;
         if java.get(ALLOWED_URLS).is_some_and(|allowed| !allowed.split(',').any(|allowed| allowed == url)) {
             return Err(settings.invalid(URL, format!("the system property {ALLOWED_URLS} does not allow it")));
@@ -61,7 +66,7 @@ impl KeySource {
             "file" => Location::File(rest.strip_prefix("//localhost").unwrap_or(rest).into()),
             "http" | "https" => Location::Http(
                 url.into(),
-                http::agent(url, &tls_settings(module, java), REQUEST_TIMEOUT).map_err(|error| error.to_string())?,
+                http::agent(url, &tls_settings(options, java), REQUEST_TIMEOUT).map_err(|error| error.to_string())?,
             ),
             _ => return Err(settings.invalid(URL, "the URL must begin with https:, http: or file:")),
         };
@@ -70,6 +75,7 @@ impl KeySource {
             name: format!("{url} ({})", settings.name(URL)),
             location,
             keys: Mutex::default(),
+            read_at: Mutex::default(),
             refresh_interval: duration("sasl.oauthbearer.jwks.endpoint.refresh.ms")?,
             backoff: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms")?,
             backoff_max: duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms")?,
@@ -82,6 +88,7 @@ impl KeySource {
             self.read().and_then(|bytes| KeySet::parse(&file_text::decode(&bytes).map_err(|error| error.to_string())?));
         let keys = Arc::new(keys.map_err(|reason| JwksError::Unreadable { location: self.name.clone(), reason })?);
         *self.keys.lock().unwrap_or_else(PoisonError::into_inner) = keys.clone();
+        *self.read_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(clock::mono());
         if keys.is_empty() {
             return Err(JwksError::NoKeys { location: self.name.clone() });
         }
@@ -107,6 +114,11 @@ impl KeySource {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// When the keys were last read.
+    pub(super) fn read_at(&self) -> Option<Instant> {
+        *self.read_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn read(&self) -> Result<Vec<u8>, String> {
         match &self.location {
             Location::File(path) => fs::read_regular(path, JWKS_BYTES_MAX).map_err(|e| e.to_string()),
@@ -119,13 +131,13 @@ impl KeySource {
 }
 
 /// As in Kafka: the `ssl.*` options of the JAAS entry, with the JVM's trust store where they name none.
-fn tls_settings(module: &LoginModule, java: &JavaOptions) -> SecuritySettings {
-    let has_trust_store = module.options().any(|(name, _)| name.starts_with("ssl.truststore."));
+fn tls_settings(options: &[(&str, &str)], java: &JavaOptions) -> SecuritySettings {
+    let has_trust_store = options.iter().any(|(name, _)| name.starts_with("ssl.truststore."));
     let of_jvm = [
         ("ssl.truststore.location", "javax.net.ssl.trustStore"),
         ("ssl.truststore.password", "javax.net.ssl.trustStorePassword"),
         ("ssl.truststore.type", "javax.net.ssl.trustStoreType"),
     ];
     let of_jvm = of_jvm.into_iter().filter(|_| !has_trust_store).filter_map(|(key, name)| Some((key, java.get(name)?)));
-    SecuritySettings::of_properties(of_jvm.chain(module.options()))
+    SecuritySettings::of_properties(of_jvm.chain(options.iter().copied()))
 }

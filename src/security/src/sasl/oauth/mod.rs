@@ -5,6 +5,7 @@ mod jwks;
 mod jwt;
 mod key_source;
 mod signed;
+pub(super) mod strimzi;
 mod unsecured;
 
 pub use key_source::{JwksError, KeySource};
@@ -18,6 +19,7 @@ use std::sync::Arc;
 /// How a listener validates tokens.
 pub(super) enum OAuthBearer {
     Signed(SignedValidator),
+    Strimzi(strimzi::StrimziValidator),
     Unsecured(UnsecuredValidator),
 }
 
@@ -69,10 +71,15 @@ impl Exchange for OAuthExchange {
             .ok_or_else(|| Failure::invalid_credentials("malformed OAUTHBEARER client first message"))?;
         let validated = match (Jwt::parse(token), &*self.validator) {
             (None, _) => Err("the token is not a JWT, or has a claim or header parameter twice".into()),
-            (Some(jwt), OAuthBearer::Signed(signed)) if !self.has_reloaded && signed.source.needs_reload(&jwt) => {
+            (
+                Some(jwt),
+                OAuthBearer::Signed(SignedValidator { source, .. })
+                | OAuthBearer::Strimzi(strimzi::StrimziValidator { source, .. }),
+            ) if !self.has_reloaded && source.needs_reload(&jwt) => {
                 self.has_reloaded = true;
-                return Ok(Step::ReloadKeys(signed.source.clone()));
+                return Ok(Step::ReloadKeys(source.clone()));
             }
+            (Some(jwt), OAuthBearer::Strimzi(strimzi)) => strimzi.validate(&jwt, context.now),
             (Some(jwt), OAuthBearer::Signed(signed)) => signed.validate(&jwt, context.now.wall),
             (Some(jwt), OAuthBearer::Unsecured(unsecured)) => unsecured.validate(&jwt, context.now.wall),
         };

@@ -38,7 +38,7 @@ impl SignedValidator {
         }
         let claim = |key| settings.text(key).map(str::to_owned).ok_or_else(|| settings.invalid(key, "it is empty"));
         Ok(Self {
-            source: Arc::new(KeySource::new(settings, module, java)?),
+            source: Arc::new(KeySource::new(settings, &Vec::from_iter(module.options()), java)?),
             issuer: settings.text(ISSUER).map(str::to_owned),
             audiences: settings.list(AUDIENCE),
             allows_any_issuer: settings.flag("sasl.oauthbearer.allow.unverified.issuer"),

@@ -1,6 +1,7 @@
 mod oauth;
 mod scram;
 mod session;
+mod strimzi;
 
 use super::*;
 use crate::jaas::{self, JavaOptions};

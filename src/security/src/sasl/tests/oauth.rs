@@ -6,7 +6,7 @@ use serde_json::json;
 
 const HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 
-fn log_in(listener: &SaslListener, token: &[u8], now_ms: i64) -> Option<Identity> {
+pub(super) fn log_in(listener: &SaslListener, token: &[u8], now_ms: i64) -> Option<Identity> {
     let (mut exchange, message) = (start(listener), [b"n,,\x01auth=Bearer ", token, b"\x01\x01"].concat());
     loop {
         match exchange.step(&message, &context(&[], now_ms)) {

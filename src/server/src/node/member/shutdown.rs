@@ -10,9 +10,7 @@ use corelog_ring::{clock, runtime};
 use futures_lite::future::or;
 use std::time::Duration;
 
-/// Leaderships move with the first heartbeat. The rest is waiting for every other broker to have seen that.
-const CONTROLLED_SHUTDOWN_MAX: Duration = Duration::from_secs(60);
-/// A broker that has failed tries too, but briefly.
+/// A broker that has failed tries a controlled shutdown too, but briefly.
 const FAILED_SHUTDOWN_MAX: Duration = Duration::from_secs(3);
 /// The wait for the metadata of the hand-over, by which pending requests are answered instead of cut off.
 const LAST_IMAGE_MAX: Duration = Duration::from_secs(1);
@@ -29,7 +27,8 @@ impl Member {
             && let Some(heartbeat) = tasks.heartbeat.take()
         {
             if self.config.controlled_shutdown {
-                self.hand_over(if failed { FAILED_SHUTDOWN_MAX } else { CONTROLLED_SHUTDOWN_MAX }).await;
+                let limit = self.config.controlled_shutdown_timeout;
+                self.hand_over(if failed { limit.min(FAILED_SHUTDOWN_MAX) } else { limit }).await;
             }
             heartbeat.cancel().await;
         }

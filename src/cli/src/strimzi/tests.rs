@@ -1,0 +1,126 @@
+use super::volumes::move_metadata_log;
+use super::*;
+use serde_json::{Value, json};
+
+fn map(text: &str) -> Map {
+    properties::parse(text.as_bytes()).unwrap()
+}
+
+#[test]
+fn only_own_keys_are_added_and_the_user_overrides_them() {
+    let added = defaults(&map("listeners=A://0.0.0.0:9091\ncorelog.dns.cache.ms=0"), true, true);
+    assert!(added.iter().all(|(key, _)| key.starts_with("corelog.") && *key != "corelog.dns.cache.ms"));
+    let metrics = ("corelog.admin.listener", ":9404".to_owned());
+    assert!(added.contains(&metrics));
+    assert!(defaults(&map(&format!("{METRICS_REPORTER}=true")), false, false).contains(&metrics));
+    assert_eq!(defaults(&Map::new(), false, false).len(), DEFAULTS.len());
+}
+
+#[test]
+fn log4j_levels_become_those_of_the_nearest_loggers() {
+    let found = LogLevels::of(&map("rootLogger = warn, console\nproperty.wanted=DEBUG\n\
+        logger.a.name=kafka\nlogger.a.level=${wanted}\nlogger.b.name=org.apache.kafka\nlogger.b.level=INFO\n\
+        logger.c.name=kafka.request.logger\nlogger.c.level=OFF\nlogger.d.name=org.eclipse\nlogger.d.level=INFO\n\
+        logger.e.name=corelog.raft\nlogger.e.level=LOUD\nappender.x.layout.type=JsonTemplateLayout"));
+    let expected = [("corelog", "DEBUG"), ("corelog.request", "FATAL"), ("root", "WARN")];
+    assert_eq!(found.levels, expected.map(|(logger, level)| (logger.to_owned(), level)).into());
+    assert!(found.is_json && found.warning().unwrap().contains("org.eclipse=INFO, corelog.raft=LOUD."));
+}
+
+#[test]
+fn a_move_of_the_metadata_log_is_completed_from_every_step() {
+    let (old, new) = ("a/log/__cluster_metadata-0", "b/log/__cluster_metadata-0");
+    let (copy, original) = ("b/corelog-metadata-copy", "a/corelog-metadata-moved");
+    let steps: [&[_]; 4] = [
+        &[(old, "whole")],
+        &[(old, "whole"), (copy, "torn")],
+        &[(original, "whole"), (copy, "whole")],
+        &[(original, "torn"), (new, "whole")],
+    ];
+    for step in steps {
+        let root = tempfile::tempdir().unwrap();
+        let dirs = ["a/log", "b/log"].map(|dir| root.path().join(dir));
+        dirs.iter().for_each(|dir| std::fs::create_dir_all(dir).unwrap());
+        for (dir, content) in step {
+            std::fs::create_dir(root.path().join(dir)).unwrap();
+            std::fs::write(root.path().join(dir).join("0.log"), content).unwrap();
+        }
+        move_metadata_log(&dirs, &dirs[1]).unwrap();
+        assert_eq!(std::fs::read(root.path().join(new).join("0.log")).unwrap(), b"whole", "{step:?}");
+        assert!([old, copy, original].iter().all(|dir| !root.path().join(dir).exists()), "{step:?}");
+    }
+}
+
+fn kafka(mut spec: Value) -> Value {
+    let scram = json!({"name": "tls", "port": 9093, "tls": true, "authentication": {"type": "scram-sha-512"}});
+    spec.as_object_mut().unwrap().entry("listeners").or_insert(json!([scram]));
+    json!({"apiVersion": "kafka.strimzi.io/v1", "kind": "Kafka", "metadata": {"name": "c"}, "spec": {"kafka": spec}})
+}
+
+fn oauth_listener(options: &str) -> Value {
+    let config = json!({
+        "sasl.enabled.mechanisms": "OAUTHBEARER",
+        "oauthbearer.sasl.server.callback.handler.class": "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler",
+        "oauthbearer.sasl.jaas.config": format!(
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
+             oauth.valid.issuer.uri=\"i\" oauth.jwks.endpoint.uri=\"${{strimzienv:URL}}\" {options};"
+        ),
+    });
+    json!({"name": "o", "port": 9094, "tls": true, "authentication": {"type": "custom", "sasl": true, "listenerConfig": config}})
+}
+
+fn assert_problems(input: &Value, expected: &[&str]) {
+    let problems = check(input.to_string().as_bytes()).unwrap().problems;
+    for part in expected {
+        assert_eq!(problems.iter().filter(|it| it.contains(part)).count(), 1, "{part}: {problems:#?}");
+    }
+    assert_eq!(problems.len(), expected.len(), "{problems:#?}");
+}
+
+#[test]
+fn an_ordinary_cluster_has_no_findings() {
+    let config = json!({
+        "min.insync.replicas": 2,
+        "num.partitions": "${strimzienv:N}",
+        "principal.builder.class": "io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder",
+    });
+    let spec = json!({"config": config, "authorization": {"type": "simple"}, "metadataVersion": "4.2-IV1"});
+    for input in [kafka(spec), kafka(json!({"listeners": [oauth_listener("")]}))] {
+        let findings = check(input.to_string().as_bytes()).unwrap();
+        assert!(findings.problems.is_empty() && findings.notes.is_empty(), "{findings:?}");
+    }
+}
+
+#[test]
+fn every_obstacle_is_named_at_once() {
+    let mut cluster = kafka(json!({
+        "listeners": [oauth_listener("oauth.custom.claim.check=\"x\" oauth.enable.metrics=\"true\"")],
+        "authorization": {"type": "custom", "authorizerClass": "a.KeycloakAuthorizer"},
+        "quotas": {"type": "strimzi"},
+        "jmxOptions": {},
+        "metadataVersion": "9.9-IV0",
+        "tieredStorage": {"type": "custom", "remoteStorageManager": {"className": "a.Store"}},
+        "config": {
+            "create.topic.policy.class.name": "a.Policy",
+            "metric.reporters": "a.Reporter",
+            "config.providers": "vault",
+            "config.providers.vault.class": "a.Vault",
+        },
+    }));
+    cluster["spec"]["cruiseControl"] = json!({});
+    let template = json!({"kafkaContainer": {"env": [{"name": "OAUTH_GROUPS_CLAIM", "value": "g"}]}});
+    let pool = json!({"kind": "KafkaNodePool", "metadata": {"labels": {"strimzi.io/cluster": "c"}}, "spec": {"template": template}});
+    let expected = "oauth.custom.claim.check oauth.enable.metrics oauth.groups.claim a.KeycloakAuthorizer quotas.type \
+        jmxOptions 9.9-IV0 storage.manager.class create.topic.policy a.Reporter a.Vault spec.cruiseControl";
+    let list = json!({"kind": "List", "items": [cluster, pool, {"kind": "KafkaRebalance"}]});
+    assert_problems(&list, &Vec::from_iter(expected.split(' ')));
+}
+
+#[test]
+fn other_input_is_an_error_and_not_a_pass() {
+    for input in
+        ["", "{", "{}", r#"{"kind": "List", "items": []}"#, r#"{"kind": "Kafka"}"#, "kind: Kafka\nlisteners:\n"]
+    {
+        assert!(check(input.as_bytes()).is_err(), "{input}");
+    }
+}

@@ -1,0 +1,144 @@
+//! What Strimzi's Java agent serves: the broker's state for the operator, and readiness for the pod's probe.
+
+use crate::admin::bind;
+use crate::http_server::{self, Connection, Handler, Limits, Request, Response, status_response};
+use corelog_base::Instant;
+use corelog_config::{AdminListener, SecuritySettings};
+use corelog_ring::net::{self, Stream};
+use corelog_ring::runtime;
+use corelog_security::transport::{TlsStream, Transport};
+use corelog_server::local::LocalNode;
+use http::{Method, StatusCode};
+use serde_json::json;
+use std::cell::Cell;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Its name among the listeners that use TLS.
+const LISTENER: &str = "strimzi-agent";
+const TIMEOUT: Duration = Duration::from_secs(10);
+const LIMITS: Limits = Limits {
+    connections_max: 8,
+    head_bytes_max: 8 << 10,
+    body_bytes_max: 0,
+    idle_timeout: TIMEOUT,
+    head_timeout: TIMEOUT,
+    body_timeout: TIMEOUT,
+    send_timeout: TIMEOUT,
+};
+
+/// Kafka's `BrokerState`.
+const STARTING: u8 = 1;
+const RECOVERY: u8 = 2;
+const RUNNING: u8 = 3;
+const SHUTTING_DOWN: u8 = 7;
+
+/// Where the agent listens.
+pub struct AgentConfig {
+    /// For the operator.
+    pub outside: AdminListener,
+    /// The `ssl.*` keys of that listener; `None` for plain HTTP.
+    pub tls: Option<SecuritySettings>,
+    /// For the probe.
+    pub inside: AdminListener,
+    /// How long after its start the node is ready at the earliest.
+    pub ready_delay: Duration,
+}
+
+struct Agent {
+    node: LocalNode,
+    uses_tls: bool,
+    ready_at: Cell<Instant>,
+}
+
+/// Serves both listeners until the process ends. Call it before the node loads its certificates.
+pub fn start(node: &LocalNode, config: AgentConfig) {
+    let ready_at = node.now().mono.plus(config.ready_delay);
+    for (address, uses_tls) in [(config.outside, config.tls.is_some()), (config.inside, false)] {
+        let agent = Rc::new(Agent { node: node.clone(), uses_tls, ready_at: ready_at.into() });
+        let serve = async move {
+            let served = async {
+                let (_held, listener) = bind(&address, net::reserve).await?;
+                http_server::serve(listener, LIMITS, agent).await
+            };
+            if let Err(error) = served.await {
+                tracing::error!(%error, "cannot answer Strimzi's operator or probe on {address}");
+            }
+        };
+        runtime::spawn(serve).detach();
+    }
+    node.shared().tls.configure(config.tls.into_iter().map(|tls| (LISTENER.to_owned(), tls)).collect());
+}
+
+impl Agent {
+    /// The operator does not restart an unready pod that reports a recovery.
+    fn broker_state(&self) -> Response {
+        let shared = self.node.shared();
+        let state = match shared.log_dirs.left_to_recover() {
+            _ if self.node.is_controller() => return text(StatusCode::NOT_FOUND, "a controller has no broker state"),
+            _ if self.node.is_stopping() => json!({ "brokerState": SHUTTING_DOWN }),
+            _ if self.node.is_ready() => json!({ "brokerState": RUNNING }),
+            (0, _) => json!({ "brokerState": STARTING }),
+            (logs, bytes) => {
+                // Recovery counts bytes. The operator only prints this number.
+                let segments = bytes.div_ceil(shared.config.settings.number("log.segment.bytes"));
+                let left = json!({ "remainingLogsToRecover": logs, "remainingSegmentsToRecover": segments });
+                json!({ "brokerState": RECOVERY, "recoveryState": left })
+            }
+        };
+        http_server::response(StatusCode::OK, "application/json", state.to_string())
+    }
+
+    /// Unlike `/health`, it ignores replicas that catch up: the operator restarts a pod that stays unready.
+    fn readiness(&self) -> Response {
+        let unready = |why: String| text(StatusCode::SERVICE_UNAVAILABLE, &why);
+        if !self.node.is_ready() {
+            return unready(match self.node.shared().log_dirs.left_to_recover() {
+                (0, _) => "the node is starting".into(),
+                (logs, bytes) => format!("recovering: {logs} logs and {} MiB left", bytes >> 20),
+            });
+        }
+        let now = self.node.now().mono;
+        if self.is_only_node() {
+            self.ready_at.set(now);
+        }
+        if now < self.ready_at.get() {
+            let left = self.ready_at.get().since(now).as_secs() + 1;
+            return unready(format!(
+                "serving, and ready in {left} s, when DNS caches have expired (corelog.dns.cache.ms)"
+            ));
+        }
+        text(StatusCode::OK, "ready")
+    }
+
+    /// No other node stops after this one, so a delay would only lengthen the outage.
+    fn is_only_node(&self) -> bool {
+        let config = &self.node.shared().config;
+        let is_only_voter = config.role.has_controller() && config.settings.list("controller.quorum.voters").len() == 1;
+        is_only_voter && !self.node.is_controller() && self.node.image().brokers().count() == 1
+    }
+}
+
+fn text(status: StatusCode, line: &str) -> Response {
+    http_server::response(status, "text/plain; charset=utf-8", format!("{line}\n"))
+}
+
+impl Handler for Agent {
+    async fn secure(&self, stream: Stream, _peer: SocketAddr) -> Option<Transport> {
+        if !self.uses_tls {
+            return Some(Transport::Plain(stream));
+        }
+        let tls = self.node.shared().tls.get(LISTENER)?;
+        TlsStream::accept(stream, &tls, TIMEOUT).await.ok().map(Transport::Tls)
+    }
+
+    async fn respond(&self, _connection: &Connection, request: Request) -> Response {
+        match request.uri().path().trim_end_matches('/') {
+            _ if request.method() != Method::GET => status_response(StatusCode::METHOD_NOT_ALLOWED),
+            "/v1/broker-state" => self.broker_state(),
+            "/v1/ready" => self.readiness(),
+            _ => status_response(StatusCode::NOT_FOUND),
+        }
+    }
+}
