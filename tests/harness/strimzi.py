@@ -28,6 +28,7 @@ def server_config(namespace, pod, roles, voters, host, *, bind="0.0.0.0", volume
         "listeners": ",".join(f"{name}://{bind}:{port}" for name, port in ports.items()),
         "advertised.listeners": ",".join(f"{name}://{host}:{port}" for name, port in ports.items()),
         "listener.security.protocol.map": "CONTROLPLANE-9090:SSL,REPLICATION-9091:SSL,PLAIN-9092:PLAINTEXT",
+        "min.insync.replicas": "1",
         "sasl.enabled.mechanisms": "",
         "ssl.endpoint.identification.algorithm": "HTTPS",
         **PROVIDERS,

@@ -119,7 +119,7 @@ def test_the_operator_finds_what_it_expects(pod):
     with pytest.raises(OSError):
         pod.broker_state(with_certificate=False)
     assert "kafka_server_replicamanager_leadercount" in pod.get(9404, "/metrics")[1]
-    assert pod.get(9404, "/console/")[0] == 404
+    assert "turned off" in pod.get(9404, "/console/")[1]
     # A difference from the operator's file would make it alter the key or roll the pod.
     own = ("corelog.", "listener.name.", "config.providers.")
     described = {name: entry.value for name, entry in pod.described(BROKER).items() if entry.source != 5 and not name.startswith(own)}
