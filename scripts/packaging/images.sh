@@ -38,7 +38,7 @@ platform=$(debian_architecture "$architecture")
 
 scratch=$(mktemp -d); trap 'rm -rf "$scratch"' EXIT
 mkdir "$scratch/binary"
-strip=strip; is_native "$architecture" || strip=$architecture-linux-gnu-strip
+strip='strip'; is_native "$architecture" || strip=$architecture-linux-gnu-strip
 "$strip" -o "$scratch/binary/corelog" "$binary"
 
 names=()

@@ -13,7 +13,7 @@ from harness.process import run
 pytestmark = pytest.mark.container
 
 CONTAINER = ROOT / "scripts/packaging/container"
-TARGETS = ["corelog", "drop-in", "drop-in-bitnami"]
+TARGETS = ["corelog", "drop-in", "drop-in-bitnami", "strimzi"]
 
 
 def kcat(engine, *arguments, **options):
@@ -51,6 +51,11 @@ def test_the_default_image_formats_only_when_told_and_reads_a_mounted_file(engin
         cd /var/lib/kafka/data; grep node.id meta.properties; echo t-*""").out == "hello\nnode.id=5\nt-0\n"
     node.exec("kafka-server-stop.sh", check=False)  # the container's end may kill the script
     assert node.exit_code() == 0
+
+
+def test_the_image_for_strimzi_has_the_scripts_that_the_operator_names(engine):
+    script = "for name in run liveness readiness; do test -x /opt/kafka/kafka_$name.sh; done; id -u; id -g"
+    assert engine.podman("run", "--rm", "--network=none", name_of("strimzi"), "sh", "-ec", script).out == "1001\n0\n"
 
 
 def test_only_our_seccomp_profile_allows_io_uring(engine):

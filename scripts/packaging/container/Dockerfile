@@ -1,6 +1,7 @@
 # From the repository's root: docker build -t corelog -f scripts/packaging/container/Dockerfile .
 # Add --target drop-in or --target drop-in-bitnami for an image that replaces Kafka's (docs/start/CONTAINERS.md).
-# Add --build-context binary=DIR to take the program DIR/corelog instead of compiling it.
+# Add --build-context binary=DIR to take the program DIR/corelog instead of compiling it. With Podman, add --format docker.
+# A release has an image of each stage that names a USER (../images.sh).
 ARG BUILD_IMAGE=docker.io/library/rust:1-bookworm
 ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
 
