@@ -81,7 +81,13 @@ class Release:
 
     def lose_volumes(self, *pods):
         self.namespace.kubectl("delete", "pvc", *(f"data-{pod}" for pod in pods), "--wait=false")
-        self.namespace.kubectl("delete", "pod", *pods, "--grace-period=1", timeout=120)
+        self.replace(*pods)
+
+    def replace(self, *pods):
+        """Deletes pods at once. kubectl's own wait can miss that, because their successors have the same names."""
+        old = {self.pods()[pod] for pod in pods}
+        self.namespace.kubectl("delete", "pod", *pods, "--wait=false")
+        eventually(lambda: not old & set(self.pods().values()), f"{pods} are gone", 120, pause=0.5)
 
     def close(self):
         self.namespace.kubectl("delete", "validatingadmissionpolicybinding", f"corelog.{self.namespace.name}.scale-down", "--ignore-not-found")

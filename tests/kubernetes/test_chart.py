@@ -83,7 +83,7 @@ def test_one_node_gets_more_brokers_but_no_more_controllers(namespace, release):
     assert release.records("orders", 1) == ["hello"]
 
     release.set({"controllers.count": 1, "dnsDelaySeconds": 0}).apply_template()
-    namespace.kubectl("delete", "pod", "corelog-1", "corelog-2")
+    release.replace("corelog-1", "corelog-2")
     release.shell("kubectl rollout status statefulset/corelog")
     assert (release.brokers(), release.records("orders", 1)) == ({0, 1, 2}, ["hello"])
 
@@ -105,3 +105,8 @@ def test_brokers_are_removed_only_after_a_drain(namespace, release):
     release.follow("shrink")
     assert release.brokers() == release.replicas("orders") == {0, 1, 2}
     load.finish()
+
+    # A stopped cluster cannot be drained, and so cannot shrink.
+    release.set({"brokers.count": 4}).apply_template()
+    namespace.kubectl("scale", "statefulset/corelog", "--replicas=0")
+    assert "must be drained" in release.set({"brokers.count": 3}).apply_template(check=False).err

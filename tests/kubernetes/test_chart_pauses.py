@@ -18,26 +18,33 @@ def start(namespace, release, values):
 def test_a_roll_and_two_evictions_lose_nothing(namespace, release):
     # Leaders return to a broker as soon as it is in sync, which the default of five minutes does only by chance.
     load = start(namespace, release, {"config": {"leader.imbalance.check.interval.seconds": 5}})
-    for values in {"pods.annotations": {"roll": "1"}}, {"dnsDelaySeconds": 0}, {"dnsDelaySeconds": 65}:
+
+    def roll(values):
         before, began = release.pods(), time.monotonic()
         release.set(values).follow("change")
         assert not before.items() & release.pods().items()
         load.pause(f"a roll of {time.monotonic() - began:.0f} s to {values}")
-    assert "until DNS caches" in namespace.log("corelog-0")
 
+    roll({"pods.annotations": {"roll": "1"}})
+    assert all("until DNS caches" in namespace.log(pod) for pod in release.pods())
+
+    before = release.pods()
     namespace.evict_when_allowed("corelog-0")
     assert not namespace.evict("corelog-1")
     namespace.evict_when_allowed("corelog-1")
-    release.shell("kubectl wait --for=condition=Ready=false pod/corelog-1; kubectl rollout status statefulset/corelog")
+    eventually(lambda: release.pods().get("corelog-1") != before["corelog-1"], "the second pod is gone", 120, pause=1)
+    namespace.wait_until_ready("corelog-1")
     load.pause("two evictions in a row")
+
+    roll({"dnsDelaySeconds": 0})
     load.finish()
 
 
 def test_a_waiting_pod_starts_when_the_cluster_needs_it(namespace, release):
     load = start(namespace, release, {"dnsDelaySeconds": 3600})
-    namespace.kubectl("delete", "pod", "corelog-2")
+    release.replace("corelog-2")
     release.wait_for_log("corelog-2", "until DNS caches")
-    namespace.kubectl("delete", "pod", "corelog-1")
+    release.replace("corelog-1")
     eventually(lambda: 2 in release.replicas("orders"), "node 2 is in sync", 180, pause=2)
     load.pause("the deletion of a second pod")
     load.finish()

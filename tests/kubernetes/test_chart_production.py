@@ -10,10 +10,13 @@ import yaml
 from harness.chart import CHART, GUIDE, SMALL
 from harness.manual import example
 from harness.observe import eventually
-from harness.paths import CORELOG
+from harness.paths import CORELOG, TOOLS
 
 pytestmark = [pytest.mark.kubernetes, pytest.mark.long, pytest.mark.timeout(2400)]
 
+REFERENCE = "docs/reference/CHART.md"
+#: of the node, in node.sh
+ADDRESS = "198.51.100.1"
 ISSUE = """
 key() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes "$@"; }
 domain=$HELM_NAMESPACE.svc.cluster.local
@@ -97,3 +100,31 @@ def test_the_example_serves_and_renews_its_authority(namespace, release, image, 
     assert from_outside(release, shop, "topics", "--list").out == "orders\n"
     load.finish()
     release.follow("uninstall")
+
+
+def test_logins_come_on_when_all_pods_restart_and_the_drain_has_them(namespace, release):
+    release.set({"brokers.count": 4, "dnsDelaySeconds": 0}).install()
+    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.shell("kubectl create secret generic corelog-users --from-literal=corelog-node=one --from-literal=admin=two")
+    release.set({"auth.secretName": "corelog-users"}).shell(example(REFERENCE, "sh restart-all"))
+    namespace.wait_until_ready(*(f"corelog-{n}" for n in range(4)))
+    assert release.records("orders", 1) == ["kept"] and "admin" in release.tool("configs", "--describe", "--entity-type", "users")
+
+    assert "must be drained" in release.set({"brokers.count": 3}).apply_template(check=False).err
+    release.follow("change")
+    assert release.brokers() == {0, 1, 2}
+
+
+def test_tiered_storage_uses_the_secret(namespace, release):
+    # The node's end is also MinIO's.
+    release.shell(f"""
+        mkdir -p minio/bucket
+        MINIO_ROOT_USER=dummy MINIO_ROOT_PASSWORD=dummy-secret MINIO_UPDATE=off MINIO_BROWSER=off \
+          timeout 300 {TOOLS}/minio/bin/minio server --address {ADDRESS}:9000 minio &>minio.log &
+        curl -fsS --retry 20 --retry-delay 1 --retry-all-errors http://{ADDRESS}:9000/minio/health/cluster
+        kubectl create secret generic s3 --from-literal=AWS_ACCESS_KEY_ID=dummy --from-literal=AWS_SECRET_ACCESS_KEY=dummy-secret""")
+    config = {"rsm.config.storage.s3.endpoint.url": f"http://{ADDRESS}:9000", "remote.log.manager.task.interval.ms": 500}
+    release.set({"tieredStorage": {"enabled": True, "url": "s3://bucket/prefix", "secretName": "s3"}, "config": config}).install()
+    release.tool("topics", "--create", "--topic", "events", "--config", "remote.storage.enable=true", "--config", "segment.bytes=1048576")
+    release.tool("console-producer", "--topic", "events", input=("x" * 1000 + "\n") * 3000)
+    eventually(lambda: list(release.directory.glob("minio/bucket/prefix/events-*/0/*.log")), "a segment is uploaded", 120, pause=1)

@@ -12,7 +12,8 @@ from harness.process import run
 
 PRODUCTION = ["--values", CHART / "production.yaml"]
 EVERYTHING = [*PRODUCTION, "--set", "controllers.separate=true,registry.enabled=true,mqtt.enabled=true,tieredStorage.enabled=true",
-              "--set", "tieredStorage.secretName=s3,image.pullSecrets={pull},pods.nodeSelector.disk=ssd,brokers.storage.className=fast"]
+              "--set", "tieredStorage.secretName=s3,image.pullSecrets={pull},pods.nodeSelector.disk=ssd,brokers.storage.className=fast",
+              "--set", "pods.env[0].name=CORELOG_LOG_LEVEL,pods.env[0].value=DEBUG"]
 
 
 def template(*argv, name="corelog", **options):

@@ -39,7 +39,7 @@ def test_it_installs_on_one_machine_and_keeps_two_voters(namespace, release, ima
     release.shell("kubectl scale statefulset/corelog --replicas=2; kubectl wait --for=delete pod/corelog-2")
     assert not namespace.evict("corelog-1")
     namespace.kubectl("scale", "statefulset/corelog", "--replicas=1")
-    eventually(lambda: "Readiness probe failed: /health: {" in namespace.kubectl("events").out, "the reason in an event", 90, pause=1)
+    eventually(lambda: 'Readiness probe failed: /health: "membership":"cut_off"' in namespace.kubectl("events").out, "the reason in an event", 90, pause=1)
 
 
 def test_it_upgrades_a_running_cluster_of_the_released_file(namespace, release, image):

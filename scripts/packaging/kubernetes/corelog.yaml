@@ -113,13 +113,16 @@ data:
     fi
     # Ready means that an update or a drain may take the next pod.
     response=$(health)
-    is_healthy "$response" || fail "/health: ${response##*$'\r\n'}"
+    # An event is cut short, so the fields that give the reason come first.
+    said() { echo /health: $(grep -Eo '"(status|membership|quorum_state)":"[^"]*"' <<<"$response") "${response##*$'\r\n'}"; }
+    [ -n "$response" ] || fail "/health does not answer."
+    is_healthy "$response" || fail "$(said)"
     if [[ $response =~ \"replicas_out_of_sync\":([1-9][0-9]*) ]]; then
       # Replicas that are moving here do not count, or a drain could make all brokers unready.
       lagging=${BASH_REMATCH[1]}
       moving=$(ask 3 "$POD_NAME.$DOMAIN:9094" topics --describe 2>/dev/null |
         grep -E "Adding Replicas: ([0-9]+,)*$id\b" | grep -Evc "Isr: ([0-9]+,)*$id\b") || true
-      ((moving >= lagging)) || fail "$((lagging - moving)) replicas are out of sync. /health: ${response##*$'\r\n'}"
+      ((moving >= lagging)) || fail "$((lagging - moving)) replicas are out of sync. $(said)"
     fi
     [ ! -e $run/users-pending ] || fail "The users' passwords are not set yet."
     [ ! -e $run/ready-from ] || ((EPOCHSECONDS >= $(<$run/ready-from))) || fail "DNS caches may still have this pod's old address."
@@ -151,7 +154,6 @@ data:
     . "${0%/*}/common.sh"
     . $scripts/volume.sh
     trap 'exit 143' TERM # process 1 has no default action
-    umask 077
     [ -e $run/created ] || echo $EPOCHSECONDS >$run/created
     node=$id roles=$ROLE first_voter=1000
     [ "$CONTROLLER_PODS" != "$CLUSTER_NAME" ] || first_voter=0
@@ -191,7 +193,8 @@ data:
       local short end=$(($(<$run/created) + DNS_DELAY_SECONDS))
       while ((EPOCHSECONDS < end)) && has_quorum; do
         echo $end >$run/ready-from
-        short=$(ask 10 "$others" topics --describe --under-min-isr-partitions 2>/dev/null) && [ -z "$short" ] || break
+        short=$(ask 10 "$others" topics --describe --under-min-isr-partitions 2>/dev/null) || break
+        ! grep -Eq "Replicas: ([0-9]+,)*$node\b" <<<"$short" || break
         waits "Waiting $DNS_DELAY_SECONDS s until DNS caches have this pod's new address."
       done
     }
@@ -210,7 +213,6 @@ data:
     [ -e $run/started ] || [ -n "$is_new_node" ] || wait_out_dns_caches
     touch $run/started
     rm -f $run/waits
-    umask 022
     CORELOG_FORMAT=never exec corelog env:
   volume.sh: |
     # Decides whether an empty volume may be formatted. The config map NAME-cluster is the evidence: it has the cluster
@@ -264,8 +266,9 @@ data:
       volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
       while true; do
         if ! read_record; then
+          [[ $status != 409* ]] || continue # another pod was first
           # A node with data does not depend on the API server.
-          [[ -z $volume_id || $status == 409* ]] || { echo "Cannot use the config map $record. The API server said: $status"; return; }
+          [ -z "$volume_id" ] || { echo "Cannot use the config map $record. The API server said: $status"; return; }
           waits "Cannot use the config map $record. The API server said: $status"
           continue
         fi
@@ -350,6 +353,8 @@ metadata:
   labels:
     app.kubernetes.io/name: corelog
     app.kubernetes.io/instance: corelog
+  annotations:
+    corelog/brokers: "3"
 spec:
   serviceName: corelog
   replicas: 3
@@ -390,7 +395,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: corelog}
-        # Pods share a machine only if there are more pods than machines.
+        # Pods share a machine only if every machine has one, as on a laptop.
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule

@@ -107,6 +107,8 @@ serviceAccount:
 pods:
   # Whether a pod rather stays pending than shares a machine with another of its kind.
   onePerMachine: false
+  # Further variables of the nodes, as in a container's env. A KAFKA_ variable can take a key's value from a secret.
+  env: []
   annotations: {}
   nodeSelector: {}
   tolerations: []

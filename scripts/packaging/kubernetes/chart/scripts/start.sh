@@ -2,7 +2,6 @@
 . "${0%/*}/common.sh"
 . $scripts/volume.sh
 trap 'exit 143' TERM # process 1 has no default action
-umask 077
 [ -e $run/created ] || echo $EPOCHSECONDS >$run/created
 
 node=$id roles=$ROLE first_voter=1000
@@ -47,7 +46,8 @@ wait_out_dns_caches() {
   local short end=$(($(<$run/created) + DNS_DELAY_SECONDS))
   while ((EPOCHSECONDS < end)) && has_quorum; do
     echo $end >$run/ready-from
-    short=$(ask 10 "$others" topics --describe --under-min-isr-partitions 2>/dev/null) && [ -z "$short" ] || break
+    short=$(ask 10 "$others" topics --describe --under-min-isr-partitions 2>/dev/null) || break
+    ! grep -Eq "Replicas: ([0-9]+,)*$node\b" <<<"$short" || break
     waits "Waiting $DNS_DELAY_SECONDS s until DNS caches have this pod's new address."
   done
 }
@@ -67,5 +67,4 @@ prepare_volume
 [ -e $run/started ] || [ -n "$is_new_node" ] || wait_out_dns_caches
 touch $run/started
 rm -f $run/waits
-umask 022
 CORELOG_FORMAT=never exec corelog env:

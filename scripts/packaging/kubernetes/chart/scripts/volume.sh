@@ -53,8 +53,9 @@ prepare_volume() {
   volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
   while true; do
     if ! read_record; then
+      [[ $status != 409* ]] || continue # another pod was first
       # A node with data does not depend on the API server.
-      [[ -z $volume_id || $status == 409* ]] || { echo "Cannot use the config map $record. The API server said: $status"; return; }
+      [ -z "$volume_id" ] || { echo "Cannot use the config map $record. The API server said: $status"; return; }
       waits "Cannot use the config map $record. The API server said: $status"
       continue
     fi

@@ -45,5 +45,8 @@ mqtt: {{ if .Values.tls.secretName }}8883{{ else }}1883{{ end }}
 {{- /* Not empty if Helm sees that this upgrade removes brokers. helm template sees nothing. */}}
 {{- define "corelog.shrinks" -}}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- if and $running .Release.IsUpgrade (gt (int $running.spec.replicas) (int .Values.brokers.count)) }}yes{{ end }}
+{{- if and $running .Release.IsUpgrade }}
+{{- $brokers := max $running.spec.replicas (dig "metadata" "annotations" "corelog/brokers" 0 $running) }}
+{{- if gt $brokers (int .Values.brokers.count) }}yes{{ end }}
+{{- end }}
 {{- end }}

@@ -48,11 +48,14 @@ spec:
     resourceRules:
       - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [statefulsets, statefulsets/scale], resourceNames: [{{ $name }}]}
   variables:
-    - {name: before, expression: "oldObject.spec.?replicas.orValue(0)"}
-    - {name: after, expression: "object.spec.?replicas.orValue(0)"}
-    - {name: drainedTo, expression: "object.metadata.?annotations[?'corelog/drained-to'].orValue('')"}
+    - {name: replicas, expression: "object.spec.?replicas.orValue(0)"}
+    - {name: brokers, expression: "int(object.metadata.?annotations[?'corelog/brokers'].orValue('0'))"}
+    - name: shrinks
+      expression: >-
+        (variables.replicas > 0 && variables.replicas < oldObject.spec.?replicas.orValue(0)) ||
+        variables.brokers < int(oldObject.metadata.?annotations[?'corelog/brokers'].orValue('0'))
   validations:
-    - expression: variables.after >= variables.before || variables.after == 0 || variables.drainedTo == string(variables.after)
+    - expression: "!variables.shrinks || object.metadata.?annotations[?'corelog/drained-to'].orValue('') == string(variables.replicas)"
       message: Brokers must be drained before they are removed. Use helm upgrade, or see docs/start/KUBERNETES.md#add-or-remove-brokers
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -7,9 +7,13 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "corelog.metadata" (list $ .suffix) | nindent 2 }}
-  {{- if and $isBroker (or $.Values.scaleDown.drainedTo (include "corelog.shrinks" $)) }}
+  {{- if $isBroker }}
   annotations:
+    {{- /* Unlike replicas, it stays while the set is scaled to 0. */}}
+    corelog/brokers: {{ quote .count }}
+    {{- if or $.Values.scaleDown.drainedTo (include "corelog.shrinks" $) }}
     corelog/drained-to: {{ quote .count }}
+    {{- end }}
   {{- end }}
 spec:
   serviceName: {{ $name }}
@@ -49,7 +53,7 @@ spec:
           whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" $.Values.racks.enabled }}
           labelSelector:
             matchLabels: {{ $selector }}
-        # Pods share a machine only if there are more pods than machines.
+        # Pods share a machine only if every machine has one, as on a laptop.
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: DoNotSchedule
@@ -78,6 +82,9 @@ spec:
             - {name: EXTERNAL_HOST, value: {{ quote $.Values.external.host }}}
             - {name: EXTERNAL_PORT, value: {{ quote $.Values.external.port }}}
             - {name: EXTERNAL_PORT_STEP, value: {{ ternary 1 0 (eq $.Values.external.type "NodePort") | quote }}}
+            {{- end }}
+            {{- with $.Values.pods.env }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           {{- if and $.Values.tieredStorage.enabled $.Values.tieredStorage.secretName }}
           envFrom:
