@@ -47,7 +47,9 @@ fn a_key_acts_where_something_reads_it_and_only_there() {
     let read_at_start = READ.take();
     LiveSettings::new(&config, &BTreeMap::new(), &BTreeMap::new());
     let read_live = READ.take();
-    let outside: Vec<_> = sources().into_iter().filter(|(path, _)| !path.contains(IN_CONFIG)).collect();
+    // The check for Strimzi reads keys to say that they have no effect.
+    let is_reader = |path: &str| !path.contains(IN_CONFIG) && !path.ends_with("/strimzi/check.rs");
+    let outside: Vec<_> = sources().into_iter().filter(|(path, _)| is_reader(path)).collect();
     let defaults = SYNONYMS.iter().filter(|(topic_key, _)| !TOPIC_KEYS_WITHOUT_EFFECT.contains(topic_key));
     let defaults: BTreeSet<_> = defaults.flat_map(|(_, chain)| chain.iter().map(|(key, _)| *key)).collect();
     let mut wrong = Vec::new();

@@ -1,10 +1,10 @@
-//! All that would not work if a cluster of Strimzi ran corelog, from its resources or a pod's `server.config`. Pure.
+//! All that would not work if a cluster of Strimzi ran corelog, from its resources or a pod's `server.config`.
 
 use super::{DEFAULTS, METRICS_REPORTER, Map, resource};
 use corelog_config::{Given, Outside, STANDARD_AUTHORIZER, SecuritySettings, properties};
 use corelog_remote_storage::StorageConfig;
 use corelog_security::jaas::JavaOptions;
-use corelog_security::sasl;
+use corelog_security::{sasl, tls};
 
 pub(super) const CRUISE_CONTROL: &str = "Cruise Control and KafkaRebalance need a Java reporter in the broker. Remove \
     spec.cruiseControl, and set corelog.balancer.mode=auto in spec.kafka.config. Before you remove a broker, run \
@@ -87,6 +87,7 @@ pub(super) fn check_pod(mut pod: Pod, findings: &mut Findings) {
     check_plugins(&mut pod.keys, findings);
     check_providers(&mut pod.keys, findings);
     check_sasl(&pod, findings);
+    check_tls(&pod.keys, findings);
     // Only the pod can resolve references. A listener's keys must stay, so that the others fit together.
     let keys = pod.keys.into_iter().filter_map(|(key, value)| match value.contains("${") {
         true => (key.contains("listener") || key.starts_with("rsm.")).then(|| (key, without_references(&value))),
@@ -140,6 +141,15 @@ fn check_providers(keys: &mut Map, findings: &mut Findings) {
         let overrides = own.clone().into_iter().chain([(KEY.into(), name.into())]).collect();
         let error = Given { file: None, overrides }.config(&Outside::NOTHING).err();
         findings.problems.extend(error.into_iter().flat_map(|error| error.sentences));
+    }
+}
+
+/// The certificates are the operator's. A user chooses only what may be negotiated.
+fn check_tls(keys: &Map, findings: &mut Findings) {
+    let chosen = ["ssl.cipher.suites", "ssl.enabled.protocols", "ssl.protocol"].map(|key| keys.get_key_value(key));
+    if chosen.iter().any(Option::is_some) {
+        let error = tls::client_config(&SecuritySettings::of_properties(chosen.into_iter().flatten())).err();
+        findings.problems.extend(error.map(|error| error.to_string()));
     }
 }
 

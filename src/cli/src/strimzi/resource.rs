@@ -1,4 +1,4 @@
-//! A `Kafka` resource as the keys that the operator makes of it, and what it asks for beside keys. Pure.
+//! A `Kafka` resource as the keys that the operator makes of it, and what it asks for beside keys.
 
 use super::check::{self, AUTHORIZER_KEY, CRUISE_CONTROL, Findings, Pod, QUOTA_PLUGIN};
 use super::{LogLevels, METRICS_REPORTER, Map};

@@ -103,6 +103,7 @@ fn every_obstacle_is_named_at_once() {
         "config": {
             "create.topic.policy.class.name": "a.Policy",
             "metric.reporters": "a.Reporter",
+            "ssl.enabled.protocols": ["TLSv1.1"],
             "config.providers": "vault",
             "config.providers.vault.class": "a.Vault",
         },
@@ -111,7 +112,7 @@ fn every_obstacle_is_named_at_once() {
     let template = json!({"kafkaContainer": {"env": [{"name": "OAUTH_GROUPS_CLAIM", "value": "g"}]}});
     let pool = json!({"kind": "KafkaNodePool", "metadata": {"labels": {"strimzi.io/cluster": "c"}}, "spec": {"template": template}});
     let expected = "oauth.custom.claim.check oauth.enable.metrics oauth.groups.claim a.KeycloakAuthorizer quotas.type \
-        jmxOptions 9.9-IV0 storage.manager.class create.topic.policy a.Reporter a.Vault spec.cruiseControl";
+        jmxOptions 9.9-IV0 storage.manager.class create.topic.policy a.Reporter a.Vault TLSv1.1 spec.cruiseControl";
     let list = json!({"kind": "List", "items": [cluster, pool, {"kind": "KafkaRebalance"}]});
     assert_problems(&list, &Vec::from_iter(expected.split(' ')));
 }

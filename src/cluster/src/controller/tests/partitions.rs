@@ -179,7 +179,9 @@ fn preferred_leaders_return_a_thousand_at_a_time() {
 fn preferred_leaders_return_only_when_clients_can_resolve_a_new_broker() {
     let mut cluster = Cluster::with_keys(3, 30, &[("corelog.dns.cache.ms", "65000")]);
     let topic_id = cluster.node.image().partitions().next().unwrap().0.topic_id;
-    cluster.node.apply(vec![PartitionChangeRecord { topic_id, leader: 2, ..Default::default() }.into()]);
+    cluster
+        .node
+        .apply(vec![PartitionChangeRecord { topic_id, partition_id: 0, leader: 2, ..Default::default() }.into()]);
     cluster.pass(290, &[1, 2, 3]);
     cluster.register(&super::quorum::registration(4, 1)).unwrap();
     for (seconds, left) in [(64, 1), (1, 0)] {
