@@ -198,7 +198,7 @@ start_packaging() { # the release has the chart, so it needs Helm
   start_when_idle packaging bash -c 'tests/kubernetes/prepare.sh "$0" && tests/packages/prepare.sh "$0" "$1"' "$tools" "$target/release/corelog"
 }
 # kubernetes_tests ARGS...: in one process, because two nodes at once would starve each other
-kubernetes_tests() { workers=0 scenarios kubernetes "$@"; }
+kubernetes_tests() { workers=0 scenarios kubernetes -o testpaths=kubernetes "$@"; }
 # scenario_tools: builds the clients, and waits for what is fetched in the background
 scenario_tools() {
   step "librdkafka" librdkafka
@@ -305,7 +305,7 @@ case $only in
     start_packaging; collect packaging; scenarios packages packages "$@"; finish ;;
   kubernetes)
     require "release build" "python packages" "Apache Kafka tools"
-    start_packaging; collect packaging; kubernetes_tests "${@:-kubernetes}"; finish ;;
+    start_packaging; collect packaging; kubernetes_tests "$@"; finish ;;
   clients) scenario_tools; require "release build"; scenarios clients "$@"; finish ;;
 esac
 
@@ -333,5 +333,5 @@ scenarios clients "$@"
 collect packaging; scenarios packages packages # these mostly wait, so the other checks go on beside them
 collect simulation{,-tiered,-mqtt,-power-cuts,-found,-overflow,-counts} quorum{,-overflow} rustfmt clippy mypy
 for name in simulation-fresh kafka-integration; do [ -z "${job[$name]:-}" ] || collect $name; done
-kubernetes_tests kubernetes # last, because a control plane misses its deadlines on a busy machine
+kubernetes_tests # last, because a control plane misses its deadlines on a busy machine
 finish

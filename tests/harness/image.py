@@ -31,7 +31,7 @@ class Engine:
         pid = self._holder.process.pid
         [first] = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
         # No variable of the caller's may point a client to another engine.
-        self.enter = ["nsenter", "--target", first, "--mount", "--net", "--pid", "env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin",
+        self.enter = ["nsenter", "--target", first, "--mount", "--net", "--pid", "env", "-i", "PATH=/usr/local/bin:/usr/sbin:/usr/bin",
                       f"HOME={directory}", f"DOCKER_HOST=unix://{SOCKET}"]
         [archive] = (TOOLS / "release").glob("*-images-*.tar")
         self.podman("load", "--input", archive, timeout=150)
