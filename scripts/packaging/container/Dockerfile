@@ -1,6 +1,7 @@
 # From the repository's root: docker build -t corelog -f scripts/packaging/container/Dockerfile .
 # Add --target drop-in or --target drop-in-bitnami for an image that replaces Kafka's (docs/start/CONTAINERS.md).
-# Add --build-context binary=DIR to take the program DIR/corelog instead of compiling it.
+# Add --build-context binary=DIR to take the program DIR/corelog instead of compiling it. With Podman, add --format docker.
+# A release has an image of each stage that names a USER (../images.sh).
 ARG BUILD_IMAGE=docker.io/library/rust:1-bookworm
 ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
 
@@ -24,7 +25,7 @@ FROM ${BASE_IMAGE} AS installed
 # For OAuth providers and for GSSAPI.
 RUN apt-get update \
  && apt-get install -y --no-install-recommends ca-certificates libgssapi-krb5-2 \
- && rm -rf /var/lib/apt/lists/*
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/*.bin
 COPY --from=staged /staged /usr
 COPY scripts/packaging/container/setup.sh /usr/share/corelog/scripts/packaging/
 RUN /usr/share/corelog/scripts/packaging/setup.sh
@@ -41,7 +42,7 @@ FROM installed AS drop-in
 COPY scripts/packaging/container/drop-in /usr/share/corelog/drop-in
 RUN apt-get update \
  && xargs apt-get install -y --no-install-recommends </usr/share/corelog/drop-in/packages.txt \
- && rm -rf /var/lib/apt/lists/* \
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/*.bin \
  && /usr/share/corelog/drop-in/setup.sh
 ENV CORELOG_DROP_IN=true
 USER 1000:1000
@@ -54,6 +55,14 @@ CMD ["/etc/confluent/docker/run"]
 # The same files, run by the user who owns the volumes of Bitnami's image.
 FROM drop-in AS drop-in-bitnami
 USER 1001:0
+
+# For spec.kafka.image of Strimzi's operator, which names the command and the probes (docs/start/STRIMZI.md).
+FROM installed AS strimzi
+COPY scripts/packaging/container/strimzi /usr/share/corelog/strimzi
+RUN /usr/share/corelog/strimzi/setup.sh
+USER 1001
+WORKDIR /opt/kafka
+CMD ["/opt/kafka/kafka_run.sh"]
 
 # The last stage is what a build without --target gives.
 FROM corelog
