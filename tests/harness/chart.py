@@ -27,7 +27,9 @@ class Release:
         self.path_on_node = f"/var/tmp/{namespace.name}"
         self.directory = namespace.node.directory / self.path_on_node.lstrip("/")
         shutil.copytree(FOLDER, self.directory)
-        self.values = {"brokers": {"resources": SMALL}, "controllers": {"resources": SMALL}}
+        # The volumes are on this machine's disk, which may be fuller than the balancer likes.
+        fill = {"name": "KAFKA_CORELOG_BALANCER_DISK_MAX_PERCENT", "value": "100"}
+        self.values = {"brokers": {"resources": SMALL}, "controllers": {"resources": SMALL}, "pods": {"env": [fill]}}
 
     def set(self, values):
         """`values` maps paths such as `brokers.count` to values."""

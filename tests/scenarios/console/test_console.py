@@ -59,7 +59,7 @@ def test_topics_are_paged_sorted_filtered_and_show_rates(page, console, node):
     page.press("/").type("bulk-59")
     assert page.texts("tbody a") == ["bulk-59"]
     page.open(page.evaluate("location.href")).sees("bulk-59")
-    eventually(lambda: produce(node, "bulk-59", [b"x"]) or page.texts("td")[5] not in ("–", "0"), "a rate", 90)
+    eventually(lambda: produce(node, "bulk-59", [b"x"]) or page.texts("td")[9] not in ("–", "0"), "a rate", 90)
     page.press("/").type("nothing").sees("No topics match")
 
 

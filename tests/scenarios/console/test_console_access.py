@@ -151,8 +151,7 @@ def test_a_user_sees_and_changes_what_the_acls_allow(secured):
     assert {topic["name"] for topic in alice("topics")["topics"]} == {"readable", "listed"}
     assert [(group["name"], group["topics"]) for group in alice("groups")["groups"]] == [("own", ["readable"])]
     produce(secured, "readable", [b"unread"])
-    listed = eventually(lambda: (it := alice("topics"))["has_all_groups"] and it["topics"], "the groups")
-    assert {it["name"]: it["groups"] for it in listed} == {"readable": 1, "listed": 0}
+    eventually(lambda: {it["name"]: it["groups"] for it in alice("topics")["topics"]} == {"readable": 1, "listed": 0}, "the topics' groups")
     diagnosis = eventually(lambda: "no_members" in str(it := alice("overview")["diagnosis"]) and it, "a finding")
     assert diagnosis["nodes"] == [] and "hidden" not in str(diagnosis)
     assert alice("overview")["topics"] == 2 and "node" not in alice("overview")

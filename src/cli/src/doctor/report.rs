@@ -155,8 +155,13 @@ fn with_node_login(text: &str, file: &str, prefix: &str) -> String {
     let (mut rest, mut changed) = (text.as_str(), String::new());
     while let Some((before, after)) = rest.split_once("--bootstrap-server ") {
         let (lead, command) = before.split_at(before.rfind("corelog ").unwrap_or(before.len()));
-        changed += &format!("{lead}{}{command}--via-node {file}", if command.is_empty() { "" } else { prefix });
-        rest = &after[after.find([' ', '`']).unwrap_or(after.len())..];
+        let address;
+        (address, rest) = after.split_at(after.find([' ', '`']).unwrap_or(after.len()));
+        changed += &if rest.starts_with(" --command-config ") {
+            format!("{before}--bootstrap-server {address}") // that file has the login
+        } else {
+            format!("{lead}{}{command}--via-node {file}", if command.is_empty() { "" } else { prefix })
+        };
     }
     changed + rest
 }
@@ -172,5 +177,7 @@ mod tests {
             with_node_login(remedy, "/f", "sudo "),
             "Run `sudo corelog a --via-node /f`, then sudo corelog b --via-node /f --all."
         );
+        let with_own_file = "`corelog c --bootstrap-server h:1 --command-config server.properties add-controller`";
+        assert_eq!(with_node_login(with_own_file, "/f", "sudo "), with_own_file);
     }
 }

@@ -73,21 +73,15 @@ impl Admin {
             registry: Registry::of(node),
         });
         let (listener, console) = (node.shared().config.admin_listener.clone(), Console::new(&admin));
-        if listener.is_some() {
-            // Loaded, checked and renewed with the certificates of the other listeners.
-            node.shared().tls.configure(config.tls.into_iter().map(|tls| (access::LISTENER.to_owned(), tls)).collect());
-        }
         node.register(&console);
         node.serve_report(|node| Box::pin(report_for_peer(node)));
-        runtime::spawn(async move {
-            if let Some(address) = listener {
-                server::run(admin, console.clone(), address).await;
-            }
-            // Without a listener, other nodes and `doctor` still ask the console for its diagnosis.
-            std::future::pending::<()>().await;
-            drop(console);
-        })
-        .detach();
+        let Some(address) = listener else {
+            // Other nodes and `doctor` still ask for the diagnosis, so the console lives until the node stops.
+            return node.before_stop(async move { drop(console) });
+        };
+        // Loaded, checked and renewed with the certificates of the other listeners.
+        node.shared().tls.configure(config.tls.into_iter().map(|tls| (access::LISTENER.to_owned(), tls)).collect());
+        runtime::spawn(server::run(admin, console, address)).detach();
     }
 
     fn phase(&self) -> Phase {
