@@ -115,9 +115,9 @@ class Namespace:
 
     def describe(self):
         """What helps to understand a failure."""
-        pods = self.kubectl("get", "pods", "--output", "name").out.split()
+        pods = self.kubectl("get", "pods", "--output", "name", check=False).out.split()
         logs = [f"{pod}:\n{self.kubectl('logs', '--all-containers', '--tail=25', pod, check=False).out}" for pod in pods]
-        return "\n".join([self.kubectl("get", "pods,pvc").out, self.kubectl("events", "--types=Warning").out[-4000:], *logs])
+        return "\n".join([self.kubectl("get", "pods,pvc", check=False).out, self.kubectl("events", "--types=Warning", check=False).out[-4000:], *logs])
 
     def close(self):
         for load in self._loads:

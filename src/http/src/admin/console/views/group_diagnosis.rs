@@ -142,7 +142,8 @@ pub(super) async fn diagnose(
         lagging.iter().filter_map(|it| if let Next::Records { age_ms, .. } = it.next { Some(age_ms) } else { None });
     let (time, lags): (Vec<_>, Vec<_>) = samples.into_iter().unzip();
     let is_late = |it: &Lagging<'_>| {
-        it.standing_ms < STANDING_MS && matches!(it.next, Next::Records { age_ms: STANDING_MS.., .. })
+        let has_no_commit = it.position.progress.offset().is_none();
+        it.standing_ms < STANDING_MS && (has_no_commit || matches!(it.next, Next::Records { age_ms: STANDING_MS.., .. }))
     };
     GroupDiagnosis {
         is_undecided: findings.0.is_empty() && lagging.iter().any(is_late),
