@@ -54,6 +54,8 @@
 
 {{- if $values.tieredStorage.enabled }}
   {{- $_ := set $keys "corelog.remote.url" $values.tieredStorage.url }}
+  {{- $_ := set $keys "rlmm.config.remote.log.metadata.topic.replication.factor" $replicas }}
+  {{- $_ := set $keys "rlmm.config.remote.log.metadata.topic.min.isr" (max 1 (sub $replicas 1)) }}
 {{- end }}
 {{- if and $isBroker $values.console.enabled }}
   {{- $_ := merge $keys (dict "corelog.console.enable" "true" "corelog.console.allow.changes" (toString $values.console.allowChanges)) }}
