@@ -1,9 +1,10 @@
 """Why a group stands still, and what is wrong on other brokers (docs/operate/CONSOLE.md)."""
 
+import itertools
 import time
 
 import pytest
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import paths
 from harness.cluster import CORELOG
 from harness.console import Console, ask, commit, create_topics, produce
@@ -86,6 +87,50 @@ def test_doctor_looks_twice_at_a_group_that_nobody_has_watched(make_broker):
     (file := node.directory / "doctor.properties").write_text(f"log.dirs={node.data}\nlisteners=PLAINTEXT://{node.address}\n")
     report = run([paths.CORELOG, "doctor", "--config", file], check=False)
     assert "Looking again" in report.err and "has committed nothing in jobs-0" in report.out and "\x1b" not in report.out
+    consumer.close()
+
+
+def test_a_small_lag_that_stands_among_larger_ones_and_a_topic_without_a_member_are_named(node):
+    create_topics(node, "wide", partitions=12)
+    create_topics(node, "orphan")
+    write(node, "orphan")
+    commit([node], "partly", orphan=0)
+    consumer, producer = member(node, "partly", "wide"), Producer({"bootstrap.servers": node.address})
+    producer.produce("wide", b"poison", partition=0)
+    rounds = itertools.count()
+
+    def are_named():
+        for partition, _ in itertools.product(range(1, 12), range(5)):
+            producer.produce("wide", b"record", partition=partition)
+        producer.flush()
+        offset = 5 * next(rounds)
+        consumer.poll(0.5)
+        consumer.commit(offsets=[TopicPartition("wide", it, offset if it else 0) for it in range(12)], asynchronous=False)
+        return len(found := findings(node, "partly")) == 2 and found
+
+    found = eventually(are_named, "both causes", 120)
+    assert "in wide-0 " in found["no_commits"] and "orphan-0" in found["not_assigned"]
+    consumer.close()
+
+
+def test_a_consumer_that_commits_without_joining_is_not_absent(node):
+    create_topics(node, "backlog")
+    produce(node, "backlog", [b"old"] * 3, time=int(time.time() - 100) * 1000)
+    for offset, expected in (0, {"no_members"}), (1, set()):
+        commit([node], "assigning", backlog=offset)
+        assert set(findings(node, "assigning")) == expected
+
+
+def test_a_transaction_before_a_groups_first_commit_is_named(node):
+    create_topics(node, "first")
+    producer = Producer({"bootstrap.servers": node.address, "transactional.id": "first-writer"})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce("first", b"open", timestamp=int(time.time() - 100) * 1000)
+    producer.flush()
+    consumer = member(node, "new", "first")
+    assert set(findings(node, "new")) == {"open_transaction"}
+    producer.abort_transaction()
     consumer.close()
 
 

@@ -1,6 +1,6 @@
 //! What a group's page has seen at its refreshes (pure). A group that nobody looks at costs nothing.
 //!
-//! Each user has their own histories, because a lag counts only the topics that the user may describe. All take at most 4 MB.
+//! Each user has their own histories, because a lag counts only the topics that the user may describe. All take at most 12 MB.
 
 use corelog_base::{TimestampMs, Uuid};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -36,6 +36,8 @@ pub struct GroupHistory {
     /// Members that have left and were not replaced yet.
     vacancies: usize,
     standing_since: BTreeMap<Standing, i64>,
+    /// When a partition was last seen at another offset than before.
+    moved_at: Option<i64>,
 }
 
 impl GroupHistories {
@@ -90,8 +92,20 @@ impl GroupHistory {
 
     /// For how many milliseconds each of these has had that offset and a lag. Other partitions are forgotten.
     pub fn standing_ms(&mut self, now: TimestampMs, lagging: &[Standing]) -> Vec<i64> {
-        self.standing_since.retain(|standing, _| lagging.contains(standing));
-        lagging.iter().map(|standing| now.0 - *self.standing_since.entry(*standing).or_insert(now.0)).collect()
+        let before = std::mem::take(&mut self.standing_since);
+        for &standing @ (topic, partition, offset) in lagging {
+            let seen = before.range((topic, partition, None)..=(topic, partition, Some(i64::MAX))).next();
+            if seen.is_some_and(|((_, _, old), _)| *old != offset) {
+                self.moved_at = Some(now.0);
+            }
+            self.standing_since.insert(standing, before.get(&standing).copied().unwrap_or(now.0));
+        }
+        lagging.iter().map(|standing| now.0 - self.standing_since[standing]).collect()
+    }
+
+    /// Whether a commit was noticed in the last `ms`.
+    pub fn has_moved(&self, now: TimestampMs, ms: i64) -> bool {
+        self.moved_at.is_some_and(|at| now.0 - at < ms)
     }
 }
 

@@ -136,7 +136,11 @@ async fn of_groups(caller: &Caller<'_>, wait: Duration) -> Option<(Vec<Finding>,
         // Most clusters have groups that nobody uses any more, which must not hide a real warning.
         let severity = if group.listed.group_state == "Empty" { Severity::Note } else { Severity::Warning };
         let id = group.listed.group_id.to_string();
-        found.extend(diagnosis.findings.into_iter().map(|it| Finding { severity, group: Some(id.clone()), ..it }));
+        found.extend(diagnosis.findings.into_iter().map(|it| Finding {
+            severity: severity.max(it.severity),
+            group: Some(id.clone()),
+            ..it
+        }));
     }
     Some((found, is_undecided))
 }

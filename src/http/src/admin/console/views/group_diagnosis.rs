@@ -17,7 +17,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// So many partitions with the largest lag are read at the group's offset.
+/// So many partitions with the largest lag are compared between looks.
+const PARTITIONS_WATCHED_MAX: usize = 512;
+/// So many of them are read at the group's offset.
 const PARTITIONS_READ_MAX: usize = 8;
 /// The first batch comes whole.
 const READ_BYTES: i32 = 4096;
@@ -58,8 +60,12 @@ struct Findings(Vec<Finding>);
 
 impl Findings {
     fn add(&mut self, problem: &str, message: String, advice: &str) {
+        self.add_with(Severity::Warning, problem, message, advice);
+    }
+
+    fn add_with(&mut self, severity: Severity, problem: &str, message: String, advice: &str) {
         if self.0.iter().all(|it| it.problem != problem) {
-            self.0.push(Finding::new(Severity::Warning, problem, message, advice));
+            self.0.push(Finding::new(severity, problem, message, advice));
         }
     }
 }
@@ -86,14 +92,7 @@ pub(super) async fn diagnose(
 ) -> GroupDiagnosis {
     let (positions, now) = (group.offsets.as_deref().unwrap_or_default(), caller.node.now().wall);
     let mut lagging = most_lagging(positions, survey);
-    let read_all = async {
-        let _turn = caller.console.reading.lock().await;
-        for it in lagging.iter_mut().filter(|_| !group.is_share_group()) {
-            it.next = read_next(caller, it.position).await.unwrap_or(Next::Unknown);
-        }
-    };
-    futures_lite::future::or(read_all, runtime::sleep(READ_TIMEOUT)).await;
-    let (rejoined, has_lag_grown, samples) = {
+    let (rejoined, has_lag_grown, is_committing, samples) = {
         let mut histories = caller.console.group_histories.borrow_mut();
         let history = histories.of((caller.user(), group.listed.group_id.as_str()));
         history.add_lag(now, lag);
@@ -104,11 +103,26 @@ pub(super) async fn diagnose(
             lagging.iter().map(|it| (it.position.topic.id, it.position.partition, it.position.progress.offset())),
         );
         lagging.iter_mut().zip(history.standing_ms(now, &offsets)).for_each(|(it, ms)| it.standing_ms = ms);
-        (history.most_rejoined(), history.has_lag_grown(STANDING_MS), history.samples.clone())
+        (
+            history.most_rejoined(),
+            history.has_lag_grown(STANDING_MS),
+            history.has_moved(now, STANDING_MS),
+            history.samples.clone(),
+        )
     };
     for it in &mut lagging {
         it.standing_ms = it.standing_ms.max(caller.console.group_lags.standing_ms(group, it.position, now));
     }
+    let has_unread = lagging.len() > PARTITIONS_READ_MAX;
+    let is_any_unread_new = lagging.iter().skip(PARTITIONS_READ_MAX).any(|it| it.standing_ms == 0);
+    keep_likeliest(&mut lagging);
+    let read_all = async {
+        let _turn = caller.console.reading.lock().await;
+        for it in lagging.iter_mut().filter(|_| !group.is_share_group()) {
+            it.next = read_next(caller, it.position).await.unwrap_or(Next::Unknown);
+        }
+    };
+    futures_lite::future::or(read_all, runtime::sleep(READ_TIMEOUT)).await;
     let mut findings = Findings::default();
     if let Some(it) =
         positions.iter().find(|it| it.topic.partition(it.partition).is_some_and(|it| it.leader == BrokerId::NONE))
@@ -128,25 +142,26 @@ pub(super) async fn diagnose(
         );
     }
     for it in &lagging {
-        examine(caller, it, members, &mut findings).await;
+        examine(caller, it, members, is_committing, &mut findings).await;
     }
     let is_moving = lagging.iter().any(|it| it.standing_ms < STANDING_MS);
     if let Some(quota) = members.filter(|_| has_lag_grown && is_moving).and_then(|members| quota(caller, members)) {
         let message = format!("The lag grows, and a quota lets {quota} bytes per second from each broker.");
         findings.add("quota", message, "If the client is throttled, raise that `consumer_byte_rate`.");
     }
-    let is_complete = lagging.len() < PARTITIONS_READ_MAX;
     let has_only_markers =
-        is_complete && !lagging.is_empty() && lagging.iter().all(|it| matches!(it.next, Next::OnlyMarkers));
+        !has_unread && !lagging.is_empty() && lagging.iter().all(|it| matches!(it.next, Next::OnlyMarkers));
     let ages =
         lagging.iter().filter_map(|it| if let Next::Records { age_ms, .. } = it.next { Some(age_ms) } else { None });
     let (time, lags): (Vec<_>, Vec<_>) = samples.into_iter().unzip();
     let is_late = |it: &Lagging<'_>| {
         let has_no_commit = it.position.progress.offset().is_none();
-        it.standing_ms < STANDING_MS && (has_no_commit || matches!(it.next, Next::Records { age_ms: STANDING_MS.., .. }))
+        it.standing_ms < STANDING_MS
+            && (has_no_commit || matches!(it.next, Next::Records { age_ms: STANDING_MS.., .. }))
     };
     GroupDiagnosis {
-        is_undecided: findings.0.is_empty() && lagging.iter().any(is_late),
+        is_undecided: findings.0.iter().all(|it| it.problem == "no_members")
+            && (is_any_unread_new || lagging.iter().any(is_late)),
         findings: findings.0,
         lag_ms: ages.max(),
         has_only_markers,
@@ -163,9 +178,9 @@ fn most_lagging<'a>(positions: &'a [Position], survey: &Survey) -> Vec<Lagging<'
     let mut lagging = Vec::from_iter(
         positions.iter().enumerate().map(|(index, it)| (Reverse(lag(it)), index)).filter(|(lag, _)| lag.0 > 0),
     );
-    if lagging.len() > PARTITIONS_READ_MAX {
-        lagging.select_nth_unstable(PARTITIONS_READ_MAX);
-        lagging.truncate(PARTITIONS_READ_MAX);
+    if lagging.len() > PARTITIONS_WATCHED_MAX {
+        lagging.select_nth_unstable(PARTITIONS_WATCHED_MAX);
+        lagging.truncate(PARTITIONS_WATCHED_MAX);
     }
     lagging.sort_unstable();
     lagging
@@ -174,10 +189,18 @@ fn most_lagging<'a>(positions: &'a [Position], survey: &Survey) -> Vec<Lagging<'
         .collect()
 }
 
+/// Half of the reads are for partitions that stand still, because a busy one can have a larger lag.
+fn keep_likeliest(by_lag: &mut Vec<Lagging<'_>>) {
+    let standing = by_lag.extract_if(.., |it| it.standing_ms >= STANDING_MS).take(PARTITIONS_READ_MAX / 2);
+    let standing = Vec::from_iter(standing);
+    by_lag.splice(..0, standing);
+    by_lag.truncate(PARTITIONS_READ_MAX);
+}
+
 async fn read_next(caller: &Caller<'_>, position: &Position) -> Option<Next> {
-    let (offset, reader) =
-        (position.progress.offset()?, Reader::new(caller, &position.topic, position.partition).ok()?);
-    let start = reader.offset_at(EARLIEST).await.ok()?;
+    let reader = Reader::new(caller, &position.topic, position.partition).ok()?;
+    let (start, committed) = (reader.offset_at(EARLIEST).await.ok()?, position.progress.offset());
+    let offset = committed.unwrap_or(start);
     if offset < start {
         return Some(Next::Deleted { count: start - offset });
     }
@@ -189,11 +212,18 @@ async fn read_next(caller: &Caller<'_>, position: &Position) -> Option<Next> {
     };
     let is_open = first.is_transactional() && first.base_offset() >= fetched.last_stable_offset;
     let age_ms = caller.node.now().wall.0.saturating_sub(first.max_timestamp().0).max(0);
-    (first.max_timestamp().0 >= 0)
+    // Without a commit the group may have begun anywhere. Only a transaction at the start holds it wherever it has.
+    (first.max_timestamp().0 >= 0 && (committed.is_some() || is_open))
         .then_some(Next::Records { age_ms, open_producer: is_open.then_some(first.producer_id().0) })
 }
 
-async fn examine(caller: &Caller<'_>, lagging: &Lagging<'_>, members: Option<&[Member]>, findings: &mut Findings) {
+async fn examine(
+    caller: &Caller<'_>,
+    lagging: &Lagging<'_>,
+    members: Option<&[Member]>,
+    is_committing: bool,
+    findings: &mut Findings,
+) {
     let Lagging { position, next, standing_ms } = *lagging;
     let (name, is_standing) = (position.name(), standing_ms >= STANDING_MS);
     match next {
@@ -234,7 +264,7 @@ async fn examine(caller: &Caller<'_>, lagging: &Lagging<'_>, members: Option<&[M
         it.partitions.iter().any(|(topic, all)| **topic == *position.topic.name && all.contains(&position.partition))
     };
     // Consumers that assign their partitions themselves commit without being members.
-    let is_unread = is_standing || matches!(next, Next::Records { age_ms: STANDING_MS.., .. });
+    let is_unread = is_standing || (!is_committing && matches!(next, Next::Records { age_ms: STANDING_MS.., .. }));
     match members.iter().find(has_partition) {
         None if members.is_empty() && is_unread => {
             findings.add(
@@ -242,6 +272,11 @@ async fn examine(caller: &Caller<'_>, lagging: &Lagging<'_>, members: Option<&[M
                 format!("The group has no members, and {name} has unread records."),
                 "Start its application, or check that it can connect.",
             );
+        }
+        None if is_standing && members.iter().any(|it| !it.partitions.is_empty()) => {
+            let advice = "Start the consumer of that topic. If the group has given the topic up, delete its offsets.";
+            let message = format!("No member reads {name}, which has unread records.");
+            findings.add_with(Severity::Note, "not_assigned", message, advice);
         }
         Some(member) if is_standing => {
             let message = format!(
