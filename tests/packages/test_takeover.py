@@ -140,6 +140,30 @@ def test_what_would_fail_is_refused_while_kafka_runs_and_a_failed_start_brings_k
     assert boot(machine) == CORELOG and machine("records 3") == "one\ntwo\nthree\n"
 
 
+def test_other_directories_are_refused_and_a_kafka_that_cannot_start_brings_corelog_back(machine):
+    start_kafka(machine, "tutorial")
+    take_over, hand_back = "corelog takeover --accept-outage --service kafka", "corelog hand-back --accept-outage"
+    machine("cp -a /home/kafka/logs /home/kafka/old; cp -a /etc/kafka/server.properties /tmp/generated")
+    assert "Kafka runs on /home/kafka/logs" in machine.refusal(f"{take_over} --override log.dirs=/home/kafka/old")
+    assert "Move it to a disk" in machine.refusal(f"{take_over} --config /tmp/generated")
+    add_unit(machine, "secrets", ["ExecStart=/bin/sleep 1000"])
+    kafkas = "/etc/systemd/system/kafka.service"
+    machine(f"printf '[Unit]\\nWants=secrets.service\\nAfter=secrets.service\\n' >>{kafkas}; systemctl daemon-reload; {take_over}")
+    assert "secrets.service" in machine("show After") and "secrets.service" in machine("show Wants")
+    assert "t\n" in machine("corelog topics --via-node /etc/kafka/server.properties --list")
+
+    machine("mkdir /home/kafka/logs/lost+found")
+    assert "lost+found" in machine.refusal(f"{hand_back} --check")
+    machine("rmdir /home/kafka/logs/lost+found; mv /usr/local/bin/start-kafka /root")
+    assert "corelog runs again" in machine.refusal(hand_back) and machine("systemctl is-enabled kafka corelog || true") == "disabled\nenabled\n"
+    machine("write two; mv /root/start-kafka /usr/local/bin; systemctl stop corelog")
+    assert "enabled, and not running" in machine("corelog doctor || true")
+
+    # The unit writes its own properties.
+    machine(f"mv /etc/kafka/server.properties /home/kafka; printf '[Service]\\nExecStartPre=cp /home/kafka/server.properties /etc/kafka\\n' >>{kafkas}")
+    assert "kafka.service runs the node now" in machine(hand_back) and machine("records 2") == "one\ntwo\n"
+
+
 def test_a_node_of_a_secured_cluster_goes_there_and_back_under_load(machine):
     machine(INSTALL)
     steps = machine("cd /home/kafka; as kafka /corelog cluster-setup create localhost:9092 localhost:9192 localhost:9292").replace("\\\n", "")

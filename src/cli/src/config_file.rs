@@ -12,6 +12,15 @@ pub fn read(file: &Path) -> Result<Config, ConfigError> {
 
 /// Reads the properties file, what it refers to, and the overrides.
 pub fn load(file: Option<PathBuf>, overrides: Vec<(String, String)>) -> Result<Config, ConfigError> {
+    load_with_variables(file, overrides, &|name| std::env::var(name).ok())
+}
+
+/// As [`load`], with the variables of another process.
+pub fn load_with_variables(
+    file: Option<PathBuf>,
+    overrides: Vec<(String, String)>,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<Config, ConfigError> {
     let read = |path: PathBuf| match fs::read(&path) {
         Ok(bytes) => Ok((path, bytes)),
         Err(error) => Err(format!("cannot read {}: {error}", path.display())),
@@ -20,12 +29,7 @@ pub fn load(file: Option<PathBuf>, overrides: Vec<(String, String)>) -> Result<C
         let bytes = fs::read(Path::new("/proc/sys/kernel/hostname")).unwrap_or_default();
         String::from_utf8_lossy(&bytes).trim().to_owned()
     };
-    let outside = Outside {
-        read_file: &|path| fs::read(path),
-        env: &|name| std::env::var(name).ok(),
-        hostname: &hostname,
-        kubernetes: None,
-    };
+    let outside = Outside { read_file: &|path| fs::read(path), env: variable, hostname: &hostname, kubernetes: None };
     let config = if file.as_deref() == Some(Path::new(container::ENVIRONMENT)) {
         container::load(overrides, &outside)
     } else if let Some(file) = file.as_deref().filter(|file| strimzi::input_dir(file).is_some()) {

@@ -3,10 +3,12 @@
 use crate::config_file;
 use crate::switch::kafka_service::KafkaService;
 use crate::switch::state::State;
+use crate::switch::systemd::{Activity, CORELOG_UNIT, Unit};
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_config::{Config, ConfigError};
 use corelog_ring::fs;
 use corelog_ring::process::exec;
+use corelog_security::jaas::JavaOptions;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -33,10 +35,19 @@ pub fn installed_file() -> Option<PathBuf> {
     if is_users_program { of_user.or(of_system) } else { of_system.or(of_user) }
 }
 
-/// Loads the service's `file` with the overrides that the service has, or the node in `./data`.
+/// Loads the service's `file` with the overrides, variables and JAAS file that the service has, or the node in `./data`.
 pub fn load(file: Option<PathBuf>) -> Result<Config, ConfigError> {
     let service = taken_over().filter(|kafka| file.as_deref() == Some(Path::new(&kafka.properties_file)));
-    config_file::load(file, service.map(|kafka| kafka.overrides).unwrap_or_default())
+    let Some(kafka) = service else { return config_file::load(file, Vec::new()) };
+    let variable = |name: &str| kafka.environment.get(name).cloned();
+    JavaOptions::of_variables(&variable).use_for_process();
+    config_file::load_with_variables(file, kafka.overrides.clone(), &variable)
+}
+
+/// Whether systemd should run the service, and does not.
+pub fn is_down() -> bool {
+    Unit::show(CORELOG_UNIT)
+        .is_ok_and(|unit| unit.get("UnitFileState") == "enabled" && unit.activity() == Activity::Stopped)
 }
 
 /// Kafka's service, while corelog's runs with its settings.

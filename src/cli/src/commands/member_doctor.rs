@@ -20,7 +20,9 @@ const AREA: &str = "cluster";
 const TIMEOUT_MS: i64 = 5000;
 
 /// Adds the findings about the cluster; none for a standalone node.
-pub fn examine_member(report: &mut Report, config: &Config) {
+///
+/// False if this is a broker of a cluster that could not be asked.
+pub fn examine_member(report: &mut Report, config: &Config) -> bool {
     let (cluster_id, brokers) = match &config.member {
         Some(member) => {
             let cluster_id = stored_cluster_id(report, config);
@@ -29,11 +31,12 @@ pub fn examine_member(report: &mut Report, config: &Config) {
         }
         // A controller may be checked before it is formatted.
         None if config.role.has_controller() => (stored_cluster_id(&mut Report::default(), config), None),
-        None => return,
+        None => return true,
     };
     if let Some(cluster_id) = cluster_id {
         examine_cluster(report, config, &cluster_id, brokers.as_ref());
     }
+    config.member.is_none() || brokers.is_some()
 }
 
 fn examine_broker(report: &mut Report, config: &Config, member: &MemberConfig) -> Option<Brokers> {

@@ -20,7 +20,13 @@ const CHECKED_IN_A_CLUSTER: [&str; 3] = ["partitions_offline", "under_replicated
 /// Adds nothing if the node cannot be reached, which the check of its stalls explains.
 ///
 /// Whether a group that is behind stands still takes a second look. `may_wait` gets that time, and decides.
-pub fn add_diagnosis(report: &mut Report, config: &Config, may_wait: impl FnOnce(Duration) -> bool) {
+/// With `is_cluster_checked`, the report has doctor's own findings about the cluster, which are not repeated.
+pub fn add_diagnosis(
+    report: &mut Report,
+    config: &Config,
+    is_cluster_checked: bool,
+    may_wait: impl FnOnce(Duration) -> bool,
+) {
     let ask = || {
         let (answer, _) = control::request(&config.metadata_log_dir, DIAGNOSIS, ADVICE_TIMEOUT * 3).ok()?;
         Some(answer.parse::<Value>().map_err(|_| answer))
@@ -35,17 +41,16 @@ pub fn add_diagnosis(report: &mut Report, config: &Config, may_wait: impl FnOnce
         pause(wait);
         diagnosis = ask().and_then(Result::ok).unwrap_or(diagnosis);
     }
-    add_findings(report, config, &diagnosis);
+    add_findings(report, &diagnosis, &|finding| is_checked_elsewhere(config, is_cluster_checked, finding));
 }
 
-fn add_findings(report: &mut Report, config: &Config, diagnosis: &Value) {
+fn add_findings(report: &mut Report, diagnosis: &Value, is_known: &dyn Fn(&Value) -> bool) {
     let nodes = format!("{} of {}", diagnosis["nodes_ok"], diagnosis["node_count"]);
     match diagnosis["nodes_ok"] == diagnosis["node_count"] {
         true => report.compare(AREA, "healthy nodes", &nodes, "", true, ""),
         false => report.note(AREA, "healthy nodes", &nodes, ""),
     }
-    for finding in diagnosis["findings"].as_array().into_iter().flatten().filter(|it| !is_checked_elsewhere(config, it))
-    {
+    for finding in diagnosis["findings"].as_array().into_iter().flatten().filter(|it| !is_known(it)) {
         // Clients choose their names, and the report goes to a terminal.
         let text = |key: &str| finding[key].as_str().unwrap_or_default().replace(char::is_control, "\u{fffd}");
         let (message, advice) = (text("message"), text("advice"));
@@ -62,10 +67,9 @@ fn add_findings(report: &mut Report, config: &Config, diagnosis: &Value) {
     }
 }
 
-fn is_checked_elsewhere(config: &Config, finding: &Value) -> bool {
+fn is_checked_elsewhere(config: &Config, is_cluster_checked: bool, finding: &Value) -> bool {
     let problem = finding["problem"].as_str().unwrap_or_default();
     let is_own_warning = Problem::ALL.iter().any(|it| it.name() == problem && *it != Problem::SchemaValidationAtRisk);
-    is_own_warning
-        || (config.member.is_some() && CHECKED_IN_A_CLUSTER.contains(&problem))
+    (is_cluster_checked && (is_own_warning || config.member.is_some() && CHECKED_IN_A_CLUSTER.contains(&problem)))
         || (finding["node"] == config.node.node_id && CHECKED_ON_OWN_NODE.contains(&problem))
 }

@@ -2,11 +2,11 @@
 //!
 //! It is read from the running JVM, not from the unit's text. So shells, wrappers and environment files need no parsing.
 
-use super::systemd::Unit;
+use super::systemd::{CORELOG_UNIT, Unit};
 use crate::arguments::key_value;
 use corelog_ring::fs;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 const MAIN_CLASS: &str = "kafka.Kafka";
@@ -47,6 +47,8 @@ pub struct KafkaService {
     pub log_dirs: Vec<String>,
     /// Settings of a unit, such as `MemoryMax=8G`.
     pub limits: Vec<String>,
+    /// `Wants=` and `After=` for what Kafka's unit and its disks wait for at a boot.
+    pub dependencies: Vec<String>,
     pub uses_home: bool,
     pub uses_tmp: bool,
 }
@@ -66,7 +68,7 @@ impl KafkaService {
         let (arguments, status) = (process.words("cmdline")?, process.text("status")?);
         let working_dir = text_of(&fs::canonical(&process.path("cwd")).map_err(|error| format!("{name}: {error}"))?)?;
         let (properties_file, mut overrides) = match given.properties_file {
-            Some(file) => (fs::absolute(file), Vec::new()),
+            Some(file) => (fs::absolute(file), parse_arguments(&arguments).map(|it| it.1).unwrap_or_default()),
             None => {
                 let (file, overrides) = parse_arguments(&arguments)
                     .ok_or_else(|| format!("The arguments of Kafka in {name} are not understood. {FLAGS_ADVICE}"))?;
@@ -97,6 +99,7 @@ impl KafkaService {
             limits: limits(unit),
             ..Self::default()
         };
+        service.dependencies = dependencies(unit, &service.log_dirs)?;
         service.find_used_places()?;
         Ok(service)
     }
@@ -121,7 +124,13 @@ impl KafkaService {
             .chain([&*self.properties_file, real_file.to_str().unwrap_or_default(), &self.working_dir]);
         let paths = Vec::from_iter(values.flat_map(|text| text.split([' ', '\t', '=', ',', ':', '"', '\''])));
         let find = |dirs: &[&str]| paths.iter().find(|path| dirs.iter().any(|dir| Path::new(path).starts_with(dir)));
-        if let Some(path) = find(&["/run", "/var/run"]).filter(|path| **path != self.working_dir) {
+        // Such a file may be written by an ExecStartPre=, which will not run.
+        let is_temporary_file = |path: &&&str| {
+            ["/tmp", "/dev/shm"].iter().any(|dir| Path::new(path).starts_with(dir))
+                && fs::read_regular(Path::new(path), FILE_BYTES_MAX).is_ok()
+        };
+        let in_run = find(&["/run", "/var/run"]).filter(|path| **path != self.working_dir);
+        if let Some(path) = in_run.or_else(|| paths.iter().find(is_temporary_file)) {
             return Err(format!(
                 "Kafka uses {path}, which may go when it stops, and will at a reboot. Move it to a disk. {FLAGS_ADVICE}"
             ));
@@ -149,6 +158,25 @@ fn check_unit(unit: &Unit) -> Result<(), String> {
         return Err(format!("{name} has DynamicUser=yes, so its user exists only while it runs. Give it a User=."));
     }
     Ok(())
+}
+
+fn dependencies(unit: &Unit, log_dirs: &[String]) -> Result<Vec<String>, String> {
+    const IMPLIED: [&str; 6] =
+        [CORELOG_UNIT, "-.mount", "basic.target", "sysinit.target", "network-online.target", "local-fs.target"];
+    let mut mounts = Vec::new();
+    for path in BTreeSet::from_iter(log_dirs.iter().flat_map(|dir| Path::new(dir).ancestors())) {
+        // systemctl takes a path for the name of its mount unit.
+        let mount = Unit::show(&path.to_string_lossy())?;
+        mounts.extend(mount.exists().then(|| mount.get("Id").to_owned()));
+    }
+    let lines = |key: &str, properties: &[&str], kinds: &[&str]| {
+        let names = properties.iter().flat_map(|it| unit.names(it)).chain(mounts.clone());
+        let names = names.filter(|it| kinds.iter().any(|kind| it.ends_with(kind)) && !IMPLIED.contains(&&**it));
+        BTreeSet::from_iter(names.map(|name| format!("{key}={name}")))
+    };
+    // Not Requires=, because a node with several disks goes on without one.
+    let wanted = lines("Wants", &["Wants", "Requires"], &[".mount", ".service"]);
+    Ok(wanted.into_iter().chain(lines("After", &["After"], &[".mount", ".service", ".target"])).collect())
 }
 
 /// The properties file and the overrides.

@@ -12,7 +12,8 @@ pub const CORELOG_UNIT: &str = "corelog.service";
 /// No command waits for a start or a stop.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const PROPERTIES: &str = "Id,LoadState,ActiveState,SubState,Job,StatusText,MainPID,ControlGroup,FragmentPath,DropInPaths,\
-    RequiredBy,WantedBy,BoundBy,ConsistsOf,DynamicUser,LimitNOFILE,MemoryHigh,MemoryMax,CPUQuotaPerSecUSec,CPUAffinity";
+    RequiredBy,WantedBy,BoundBy,ConsistsOf,DynamicUser,LimitNOFILE,MemoryHigh,MemoryMax,CPUQuotaPerSecUSec,CPUAffinity,\
+    After,Wants,Requires,NRestarts,UnitFileState";
 
 pub fn systemctl(arguments: &[&str]) -> Result<String, String> {
     let words = Vec::from_iter(arguments.iter().map(OsString::from));
@@ -46,6 +47,16 @@ impl Unit {
         self.0.get(property).map_or("", String::as_str)
     }
 
+    /// A list of units. systemctl quotes a name that has a backslash.
+    pub fn names(&self, property: &str) -> Vec<String> {
+        self.get(property).split_whitespace().map(|name| name.trim_matches('"').replace("\\\\", "\\")).collect()
+    }
+
+    /// Whether it does not run, or has had to be restarted since it was last told to start.
+    pub fn has_stopped(&self) -> bool {
+        self.activity() == Activity::Stopped || !matches!(self.get("NRestarts"), "" | "0")
+    }
+
     pub fn exists(&self) -> bool {
         self.get("LoadState") == "loaded"
     }
@@ -62,19 +73,17 @@ impl Unit {
 }
 
 pub fn require_running(unit: &str) -> Result<(), String> {
-    match Unit::show(unit)?.activity() {
-        Activity::Stopped => {
-            Err(format!("{unit} has stopped. See journalctl -u {unit}, and then repeat this command or undo it."))
-        }
-        _ => Ok(()),
+    if Unit::show(unit)?.has_stopped() {
+        return Err(format!("{unit} has stopped. See journalctl -u {unit}."));
     }
+    Ok(())
 }
 
-/// The program of corelog's service.
-pub fn service_program() -> Result<String, String> {
-    let printed = systemctl(&["show", "--property", "ExecStart", CORELOG_UNIT])?;
+/// The program that the unit starts.
+pub fn program_of(unit: &str) -> Result<String, String> {
+    let printed = systemctl(&["show", "--property", "ExecStart", unit])?;
     let path = printed.split_once("path=").and_then(|(_, rest)| rest.split_once(" ;"));
-    path.map(|(path, _)| path.to_owned()).ok_or_else(|| format!("{CORELOG_UNIT} has no ExecStart"))
+    path.map(|(path, _)| path.to_owned()).ok_or_else(|| format!("{unit} has no ExecStart"))
 }
 
 pub fn write_file(path: &Path, text: &str) -> Result<(), String> {

@@ -21,7 +21,7 @@ pub fn drop_in(kafka: &KafkaService, program: &str, environment_file: &str) -> S
 /// The user, environment and limits, and the openings in the sandbox. It ends in the section `[Service]`.
 pub fn as_kafka(kafka: &KafkaService, environment_file: &str) -> String {
     let mut lines = vec!["[Unit]".to_owned(), "After=remote-fs.target".to_owned()];
-    // A node with several disks goes on without one.
+    lines.extend(kafka.dependencies.iter().cloned());
     if let [only] = &kafka.log_dirs[..] {
         lines.push(format!("RequiresMountsFor={}", quoted(only)));
     }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 const PREFIX: &str = ".corelog-journal-";
 /// An empty directory of this name stands beside each file. Apache Kafka refuses to start on a directory that is no partition, and
 /// prints its name.
-pub(super) const GUARD_PREFIX: &str = "run_corelog_replay_journal_before_kafka.";
+pub const GUARD_PREFIX: &str = "run_corelog_replay_journal_before_kafka.";
 /// All journal files of a log directory together take at most this part of its free space.
 const FREE_SPACE_PART: u64 = 8;
 /// Whatever is free, a file may have this size.

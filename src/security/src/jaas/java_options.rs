@@ -1,10 +1,13 @@
 //! The `-Dname=value` options that Apache Kafka's scripts hand to the JVM.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use zeroize::Zeroizing;
 
 /// In the order in which the JVM sees them: the last value of a property wins.
 const VARIABLES: [&str; 4] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS"];
+
+static OF_SERVICE: OnceLock<JavaOptions> = OnceLock::new();
 
 /// Java system properties, such as `java.security.auth.login.config`.
 #[derive(Clone, Default)]
@@ -13,7 +16,16 @@ pub struct JavaOptions(BTreeMap<String, Zeroizing<String>>);
 impl JavaOptions {
     /// Those of this process's environment.
     pub fn from_environment() -> Self {
-        let variable = |name: &str| std::env::var(name).ok();
+        OF_SERVICE.get().cloned().unwrap_or_else(|| Self::of_variables(&|name| std::env::var(name).ok()))
+    }
+
+    /// Makes these stand for the environment's, in a command that logs in as a service does.
+    pub fn use_for_process(self) {
+        OF_SERVICE.get_or_init(|| self);
+    }
+
+    /// Those of a process with these variables.
+    pub fn of_variables(variable: &dyn Fn(&str) -> Option<String>) -> Self {
         let mut options = Self::parse(&VARIABLES.into_iter().filter_map(variable).collect::<Vec<_>>().join(" "));
         for (property, name) in [("user.home", "HOME"), ("user.name", "USER"), ("user.dir", "PWD")] {
             if let Some(value) = variable(name) {

@@ -150,9 +150,13 @@ impl SharedServices {
         hung.map(|dir| dir.path().display().to_string()).collect()
     }
 
-    /// The paths of the directories that are offline since a write or sync failed.
+    /// The paths of the directories that are offline since the start, or since a write or sync failed.
     pub fn failed_dirs(&self) -> Vec<String> {
-        self.all_dirs().filter(|dir| dir.health().has_failed()).map(|dir| dir.path().display().to_string()).collect()
+        let failed = self.all_dirs().filter(|dir| dir.health().has_failed()).map(LogDir::path);
+        failed
+            .chain(self.log_dirs.offline().iter().map(|path| &**path))
+            .map(|path| path.display().to_string())
+            .collect()
     }
 
     /// The ids of the log directories whose disk does not respond.

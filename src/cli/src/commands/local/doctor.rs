@@ -57,13 +57,17 @@ fn run(arguments: DoctorArguments, streams: &mut Streams<'_>) -> Result<(), Tool
         doctor::examine_stalls(&mut report, &config);
         doctor::add_advice(&mut report, &config);
         examine_node(&mut report, &config);
-        examine_member(&mut report, &config);
-        doctor::add_diagnosis(&mut report, &config, |wait| {
+        let is_cluster_checked = examine_member(&mut report, &config);
+        doctor::add_diagnosis(&mut report, &config, is_cluster_checked, |wait| {
             // A monitoring script would not expect the wait. Its next run makes the second look.
             !is_json && writeln!(streams.err, "A group is behind. Looking again in {} s.", wait.as_secs()).is_ok()
         });
         report
     });
+    if file.is_some() && file == service::installed_file() && service::is_down() {
+        let remedy = "Read journalctl -u corelog, and run systemctl start corelog";
+        report.compare("service", "corelog.service", "enabled, and not running", "running", false, remedy);
+    }
     let first_listener = config.listeners.advertised.first();
     let needs_login = first_listener
         .is_some_and(|it| it.protocol.uses_tls() || it.protocol.uses_sasl() || config.authorizer.is_some());

@@ -2,9 +2,10 @@
 
 use super::session::{Session, Stop, SwitchArguments, refuse_any};
 use super::step::Step;
+use super::take_over::switch;
 use crate::commands::{Style, Tool};
 use crate::switch::state::{Phase, State};
-use crate::switch::systemd::{Activity, CORELOG_UNIT, Unit, delete_file, systemctl};
+use crate::switch::systemd::{Activity, CORELOG_UNIT, Unit, delete_file, program_of, systemctl};
 use crate::switch::unit_text::DROP_IN;
 use clap::{Args, FromArgMatches};
 use corelog_ring::{clock, fs};
@@ -46,7 +47,8 @@ fn hand_back(session: &mut Session<'_, '_>, arguments: &Arguments) -> Result<(),
     if Unit::show(&state.kafka.unit)?.activity() != Activity::Running {
         check_kafka(session, &state)?;
     }
-    if Unit::show(CORELOG_UNIT)?.activity() == Activity::Running {
+    let was_running = Unit::show(CORELOG_UNIT)?.activity() == Activity::Running;
+    if was_running {
         // A node that does not answer is a reason to go back.
         let observed = session.step(&state.kafka, &state.node, Step::Observe, None).map(|it| it.observation);
         session.check_spared(&observed.as_ref().map_or_else(|why| vec![why.clone()], |it| it.objections.clone()))?;
@@ -58,13 +60,29 @@ fn hand_back(session: &mut Session<'_, '_>, arguments: &Arguments) -> Result<(),
         session.say(format!("Nothing was changed. Repeat the command without --check to start {}.", state.kafka.unit));
         return Ok(());
     }
-    return_to_kafka(session, state)
+    match return_to_kafka(session, state.clone()) {
+        Err(Stop::Failed(why) | Stop::Refused(why)) if was_running && Unit::show(&state.kafka.unit)?.has_stopped() => {
+            session.say(format!("{why}\nKafka did not start. Taking the node over again."));
+            let unit = state.kafka.unit.clone();
+            switch(session, State { phase: Phase::TakingOver, ..state }, true)?;
+            Err(Stop::Refused(format!("Kafka did not start, and corelog runs again. See journalctl -u {unit}")))
+        }
+        Err(Stop::Failed(why)) => {
+            let unit = &state.kafka.unit;
+            Err(format!("{why}\nRepeat this command, or undo it with corelog takeover --service {unit}").into())
+        }
+        outcome => outcome,
+    }
 }
 
 pub fn check_kafka(session: &mut Session<'_, '_>, state: &State) -> Result<(), Stop> {
     let mut problems = session.step(&state.kafka, &state.node, Step::CheckHandBack, None)?.problems;
     match Unit::show(&state.kafka.unit)?.get("LoadState") {
-        "loaded" => {}
+        "loaded" => {
+            let program = program_of(&state.kafka.unit)?;
+            let is_gone = program.starts_with('/') && !fs::exists(Path::new(&program));
+            problems.extend(is_gone.then(|| format!("{} starts {program}, which does not exist.", state.kafka.unit)));
+        }
         // Disabling has removed its link.
         "not-found" if fs::exists(Path::new(&state.kafka.unit_file)) => {}
         other => problems.push(format!("systemd cannot start {}: it is {other}.", state.kafka.unit)),
@@ -87,10 +105,7 @@ pub fn return_to_kafka(session: &mut Session<'_, '_>, mut state: State) -> Resul
     systemctl(&["daemon-reload"])?;
     if !session.start(&kafka.unit)? {
         let unit = &kafka.unit;
-        return Err(format!(
-            "{unit} did not start. See journalctl -u {unit}, or run corelog takeover --service {unit}"
-        )
-        .into());
+        return Err(format!("{unit} did not start. See journalctl -u {unit}.").into());
     }
     let lower = session.await_return(&state, &kafka.unit)?;
     State::remove()?;

@@ -67,6 +67,14 @@ pub fn await_return(
     }
 }
 
+/// The node's replicas that are not in sync.
+pub fn count_behind(cluster: &mut Cluster, node: &NodeFacts) -> Result<usize, ClientError> {
+    let partitions = cluster.topics()?.into_values().flat_map(|topic| topic.partitions);
+    Ok(partitions
+        .filter(|it| it.replicas.contains(&node.id) && (it.leader.is_none() || !it.isr.contains(&node.id)))
+        .count())
+}
+
 /// The observed partitions that still exist, or else what the node has yet to do.
 fn pending(
     cluster: &mut Cluster,
@@ -101,10 +109,9 @@ fn regressions(
     partitions: &BTreeSet<TopicPartition>,
 ) -> Result<Vec<String>, ClientError> {
     let ends = log_ends(cluster, partitions)?;
-    let topics = cluster.topics()?;
     let lower = |what: &str, before: &Offsets, after: &Offsets| {
-        let existing = before.iter().filter(|(topic, _)| topics.contains_key(*topic));
-        let rows = existing.flat_map(|(topic, offsets)| offsets.iter().map(move |(index, old)| (topic, index, old)));
+        let rows =
+            before.iter().flat_map(|(topic, offsets)| offsets.iter().map(move |(index, old)| (topic, index, old)));
         Vec::from_iter(rows.filter_map(|(topic, index, old)| match after.get(topic).and_then(|it| it.get(index)) {
             Some(new) if new >= old => None,
             Some(new) => Some(format!("{what} {topic}-{index} was {old}, and is {new}.")),

@@ -6,7 +6,7 @@ use crate::commands::{Streams, ToolError, connect};
 use crate::switch::kafka_service::KafkaService;
 use crate::switch::state::{FILE_BYTES_MAX, NodeFacts, RUNTIME_DIR, State, create_private_dir};
 use crate::switch::systemd::{
-    Activity, CORELOG_UNIT, Unit, delete_file, require_running, service_program, systemctl, write_file,
+    Activity, CORELOG_UNIT, Unit, delete_file, program_of, require_running, systemctl, write_file,
 };
 use crate::switch::unit_text::{self, DROP_IN};
 use clap::Args;
@@ -72,7 +72,7 @@ impl<'a, 'b> Session<'a, 'b> {
             if !Unit::show(CORELOG_UNIT)?.exists() {
                 return Err(format!("{CORELOG_UNIT} is not installed. See docs/start/INSTALL.md."));
             }
-            Ok((lock, service_program()?))
+            Ok((lock, program_of(CORELOG_UNIT)?))
         };
         let (_lock, program) = prepare().map_err(ToolError::Failed)?;
         let mut session = Self { arguments, streams, program };
@@ -122,7 +122,9 @@ impl<'a, 'b> Session<'a, 'b> {
         // An interrupted command leaves its step running.
         let _ = systemctl(&["stop", STEP_UNIT]);
         let (properties_file, overrides) = (kafka.properties_file.clone(), kafka.overrides.clone());
-        let request = serde_json::to_string(&Request { properties_file, overrides, node: node.clone(), step });
+        let log_dirs = kafka.log_dirs.iter().map(PathBuf::from).collect();
+        let request =
+            serde_json::to_string(&Request { properties_file, overrides, log_dirs, node: node.clone(), step });
         let unit = service_text(&unit_text::as_kafka(kafka, &environment))?
             + &unit_text::one_command(&self.program, "takeover --step", &input, &output);
         let files = [
@@ -223,8 +225,16 @@ impl<'a, 'b> Session<'a, 'b> {
     pub fn await_return(&mut self, state: &State, unit: &str) -> Result<Vec<String>, String> {
         let before = state.before.clone().unwrap_or_default();
         let compared = (before.log_ends.values().map(BTreeMap::len).sum::<usize>(), before.group_offsets.len());
-        let lower = self.step(&state.kafka, &state.node, Step::AwaitReturn(before), Some(unit))?.problems;
-        self.say(format!("Node {} is in sync, {} after the stop began.", state.node.id, elapsed(state)));
+        let Answer { problems: lower, replicas_behind, .. } =
+            self.step(&state.kafka, &state.node, Step::AwaitReturn(before), Some(unit))?;
+        let (id, elapsed) = (state.node.id, elapsed(state));
+        self.say(match replicas_behind {
+            0 => format!("Node {id} is in sync, {elapsed} after the stop began."),
+            _ => format!(
+                "Node {id} is back, {elapsed} after the stop began. {replicas_behind} replica(s) were not in sync before, \
+                 and are not now."
+            ),
+        });
         if lower.is_empty() && state.before.is_some() {
             self.say(format!("No offset went back in {} partition(s) and {} group(s).", compared.0, compared.1));
         }

@@ -2,7 +2,7 @@
 //!
 //! A [`Request`] comes on standard input. Each line of the output is for the operator, except the one with the [`Answer`].
 
-use super::observation::{await_return, explain, observe};
+use super::observation::{await_return, count_behind, explain, observe};
 use crate::client::Cluster;
 use crate::commands::member_doctor::client_options;
 use crate::commands::{Streams, ToolError};
@@ -13,6 +13,7 @@ use corelog_base::BrokerId;
 use corelog_config::Config;
 use corelog_config::meta_properties::{META_PROPERTIES, MetaProperties};
 use corelog_log::directories::dir::{CLEAN_SHUTDOWN, lock_for_command};
+use corelog_log::format::names;
 use corelog_log::journal;
 use corelog_log::removal::Cause;
 use corelog_log::removal::stray::StrayLog;
@@ -21,16 +22,20 @@ use corelog_metadata::{MetadataImage, ResourceType, store};
 use corelog_ring::{clock, copy, fs, probe};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub const ANSWER_PREFIX: &str = "answer=";
 /// Apache Kafka does not have the topic keys of schema validation.
 const VALIDATION_PREFIXES: [&str; 2] = ["confluent.key.", "confluent.value."];
+/// For its checkpoints and snapshots.
+const KAFKA_FREE_BYTES_MIN: u64 = 2 << 20;
 
 #[derive(Serialize, Deserialize)]
 pub struct Request {
     pub properties_file: String,
     pub overrides: Vec<(String, String)>,
+    /// Those that Kafka had locked.
+    pub log_dirs: Vec<PathBuf>,
     pub node: NodeFacts,
     pub step: Step,
 }
@@ -49,6 +54,7 @@ pub struct Answer {
     pub problems: Vec<String>,
     pub node: NodeFacts,
     pub observation: Observation,
+    pub replicas_behind: usize,
 }
 
 impl Step {
@@ -75,7 +81,9 @@ impl Step {
             }
             watched.map_or(Ok(()), require_running)
         };
-        await_return(cluster, node, before, &mut on_wait).map(|problems| Answer { problems, ..Answer::default() })
+        let problems = await_return(cluster, node, before, &mut on_wait)?;
+        let replicas_behind = count_behind(cluster, node).map_err(|error| explain(&error))?;
+        Ok(Answer { problems, replicas_behind, ..Answer::default() })
     }
 }
 
@@ -89,11 +97,13 @@ pub fn run(streams: &mut Streams<'_>) -> Result<(), ToolError> {
 fn perform(request: &Request, streams: &mut Streams<'_>) -> Result<Answer, String> {
     let config = config_file::load(Some(request.properties_file.clone().into()), request.overrides.clone());
     let problems = |problems| Answer { problems, ..Answer::default() };
+    // The way back must not depend on a file that may be the reason for it.
+    let dirs = config.as_ref().map_or_else(|_| request.log_dirs.clone(), all_dirs);
     match (&request.step, config.map_err(|error| error.to_string())) {
         (Step::CheckTakeover, Err(why)) => Ok(problems(vec![why])),
-        (Step::CheckTakeover, Ok(config)) => check_takeover(&config, streams),
-        (Step::CheckHandBack, config) => check_hand_back(&config?, &request.node).map(problems),
-        (Step::ReplayJournal, config) => replay_journals(&config?).map(problems),
+        (Step::CheckTakeover, Ok(config)) => check_takeover(&config, &request.log_dirs, streams),
+        (Step::CheckHandBack, _) => check_hand_back(&dirs, &request.node).map(problems),
+        (Step::ReplayJournal, _) => replay_journals(&dirs).map(problems),
         (step, config) => step.ask(&mut own_cluster(&config?)?, &request.node, None, streams),
     }
 }
@@ -109,7 +119,7 @@ fn own_cluster(config: &Config) -> Result<Cluster, String> {
     options.map(Cluster::new).map_err(|error| explain(&error))
 }
 
-fn check_takeover(config: &Config, streams: &mut Streams<'_>) -> Result<Answer, String> {
+fn check_takeover(config: &Config, locked: &[PathBuf], streams: &mut Streams<'_>) -> Result<Answer, String> {
     let report = takeover::check_running(config, clock::now().wall)?;
     let (mut problems, dirs) = (Vec::new(), all_dirs(config));
     for line in &report.lines {
@@ -119,12 +129,13 @@ fn check_takeover(config: &Config, streams: &mut Streams<'_>) -> Result<Answer, 
     problems.extend(probe::check(config.io_backend).err().map(|error| error.to_string()));
     let denied = dirs.iter().filter(|dir| fs::ownership::is_denied(dir));
     problems.extend(denied.map(|dir| format!("Kafka's user cannot write to {}.", dir.display())));
+    problems.extend(other_directories(config, locked));
     if !problems.is_empty() {
         return Ok(Answer { problems, ..Answer::default() });
     }
     let stored = fs::read(&config.metadata_log_dir.join(META_PROPERTIES)).map_err(|error| error.to_string())?;
     let cluster_id = MetaProperties::parse(&stored).map_err(|error| error.to_string())?.cluster_id;
-    let (image, id) = (metadata(config)?, BrokerId(config.node.node_id));
+    let (image, id) = (metadata(&config.metadata_log_dir)?, BrokerId(config.node.node_id));
     let of_broker = image.broker(id).into_iter().flat_map(|it| &it.features).map(|it| (&*it.name, it.max));
     let of_controller =
         image.controller(id).into_iter().flat_map(|it| &it.features).map(|it| (&*it.name, it.max_supported_version));
@@ -137,15 +148,29 @@ fn check_takeover(config: &Config, streams: &mut Streams<'_>) -> Result<Answer, 
     })
 }
 
-fn metadata(config: &Config) -> Result<MetadataImage, String> {
-    let peeked = store::peek(&config.metadata_log_dir).map_err(|error| error.to_string())?;
+/// The file may have been edited since Kafka's start, or may not be the one that Kafka has read.
+fn other_directories(config: &Config, locked: &[PathBuf]) -> Option<String> {
+    let configured = Vec::from_iter(all_dirs(config).iter().filter_map(|dir| fs::canonical(dir).ok()));
+    let advice = "Correct the file, or add --override.";
+    if let Some(dir) = locked.iter().find(|dir| fs::exists(&dir.join(META_PROPERTIES)) && !configured.contains(dir)) {
+        return Some(format!("Kafka runs on {}, which these properties do not name. {advice}", dir.display()));
+    }
+    let dir = &config.metadata_log_dir;
+    let is_used = fs::is_locked(&dir.join(".lock")).unwrap_or(false);
+    (!is_used).then(|| format!("Kafka does not run on {}. {advice}", dir.display()))
+}
+
+fn metadata(dir: &Path) -> Result<MetadataImage, String> {
+    let peeked = store::peek(dir).map_err(|error| error.to_string())?;
     peeked
         .map(|it| it.image().clone())
         .ok_or_else(|| "The node has no metadata log. See docs/start/ZOOKEEPER.md.".into())
 }
 
-fn check_hand_back(config: &Config, node: &NodeFacts) -> Result<Vec<String>, String> {
-    let (image, mut problems) = (metadata(config)?, Vec::new());
+fn check_hand_back(dirs: &[PathBuf], node: &NodeFacts) -> Result<Vec<String>, String> {
+    let metadata_dir = dirs.iter().find(|dir| fs::exists(&dir.join(store::METADATA_PARTITION_DIR)));
+    let image = metadata(metadata_dir.ok_or("No log directory has the metadata log. Is its disk mounted?")?)?;
+    let mut problems = Vec::from_iter(dirs.iter().flat_map(|dir| obstacles_for_kafka(dir)));
     for (name, level) in image.features() {
         let known = node.feature_levels.get(name).copied().unwrap_or(0);
         problems.extend((level > known).then(|| {
@@ -158,10 +183,30 @@ fn check_hand_back(config: &Config, node: &NodeFacts) -> Result<Vec<String>, Str
             image.topic_overrides(topic).filter(|(key, _)| VALIDATION_PREFIXES.iter().any(|it| key.starts_with(it)));
         problems.extend(keys.map(|(key, _)| format!("Kafka does not have {key}. Delete that key from topic {topic}.")));
     }
-    problems.extend(config.log_dirs.iter().filter_map(|dir| linked_segment(dir)).map(|segment| {
+    problems.extend(dirs.iter().filter_map(|dir| linked_segment(dir)).map(|segment| {
         format!("{segment} is hard-linked, as by a backup, which Kafka would change. Move that backup to another file system.")
     }));
     Ok(problems)
+}
+
+/// What corelog starts with, and Kafka does not.
+fn obstacles_for_kafka(log_dir: &Path) -> Vec<String> {
+    let entries = fs::list_dir(log_dir, |_| false).unwrap_or_default();
+    let has_partitions =
+        entries.iter().any(|it| it.name != store::METADATA_PARTITION_DIR && names::parse(&it.name).is_some());
+    // The journal's directories go when it is replayed.
+    let is_known = |name: &str| {
+        names::parse(name).is_some() || name == "remote-log-index-cache" || name.starts_with(journal::GUARD_PREFIX)
+    };
+    let unknown = entries.iter().filter(|it| has_partitions && it.is_dir && !is_known(&it.name));
+    let unknown = unknown
+        .map(|it| format!("Kafka refuses {}, which is no partition. Move it away.", log_dir.join(&it.name).display()));
+    let is_full = fs::free_and_total_bytes(log_dir).is_ok_and(|(free, _)| free < KAFKA_FREE_BYTES_MIN);
+    unknown
+        .chain(
+            is_full.then(|| format!("Kafka cannot start on the full disk of {}. Free some space.", log_dir.display())),
+        )
+        .collect()
 }
 
 fn linked_segment(log_dir: &Path) -> Option<String> {
@@ -173,9 +218,9 @@ fn linked_segment(log_dir: &Path) -> Option<String> {
 }
 
 /// A directory that has failed is left to Kafka, which treats it as offline.
-fn replay_journals(config: &Config) -> Result<Vec<String>, String> {
+fn replay_journals(dirs: &[PathBuf]) -> Result<Vec<String>, String> {
     let mut problems = Vec::new();
-    for dir in config.log_dirs.iter().filter(|dir| fs::exists(&dir.join(META_PROPERTIES))) {
+    for dir in dirs.iter().filter(|dir| fs::exists(&dir.join(META_PROPERTIES))) {
         let replayed = lock_for_command(dir).and_then(|lock| journal::replay(dir, &lock));
         let strays =
             replayed.and_then(|_| StrayLog::list(dir)).map_err(|error| format!("{}: {error}", dir.display()))?;

@@ -25,10 +25,17 @@ pub fn take_over(
 ) -> Result<(), ToolError> {
     Session::run(arguments, streams, |session| {
         let unit = Unit::show(unit)?;
-        let name = unit.get("Id");
+        let (name, mut is_resumed) = (unit.get("Id"), unit.activity() != Activity::Running);
         let state = match State::read()? {
             Some(state) if state.kafka.unit != name => {
                 return Err(Stop::Refused(format!("{CORELOG_UNIT} has taken over {} already.", state.kafka.unit)));
+            }
+            Some(state) if state.phase == Phase::HandingBack && unit.has_stopped() => {
+                if unit.activity() != Activity::Stopped {
+                    session.check_spared(&[format!("{name} has failed since the hand-back, and may serve again.")])?;
+                }
+                is_resumed = true;
+                State { phase: Phase::TakingOver, ..state }
             }
             _ if unit.activity() == Activity::Running => plan(session, &unit, given)?,
             Some(state)
@@ -52,7 +59,7 @@ pub fn take_over(
             session.say("Nothing was changed. Repeat the command without --check to take the node over.");
             return Ok(());
         }
-        switch(session, state, unit.activity() != Activity::Running)
+        switch(session, state, is_resumed)
     })
 }
 
@@ -92,7 +99,7 @@ fn environment_file() -> String {
 }
 
 /// With `is_resumed`, corelog may have served for a long time.
-fn switch(session: &mut Session<'_, '_>, mut state: State, is_resumed: bool) -> Result<(), Stop> {
+pub fn switch(session: &mut Session<'_, '_>, mut state: State, is_resumed: bool) -> Result<(), Stop> {
     state.write()?;
     let kafka = &state.kafka;
     write_file(Path::new(&environment_file()), &unit_text::environment_file(kafka))?;
@@ -122,7 +129,8 @@ fn switch(session: &mut Session<'_, '_>, mut state: State, is_resumed: bool) -> 
     if Unit::show(&kafka.unit)?.exists() {
         systemctl(&["disable", &kafka.unit])?;
     }
-    let lower = session.await_return(&state, CORELOG_UNIT)?;
+    let lower = session.await_return(&state, CORELOG_UNIT);
+    let lower = lower.map_err(|why| format!("{why}\nRepeat this command, or undo it with corelog hand-back"))?;
     (state.phase, state.before) = (Phase::TakenOver, None);
     state.write()?;
     refuse_any(
