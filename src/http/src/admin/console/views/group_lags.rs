@@ -33,6 +33,7 @@ pub struct LagCache {
     latest: RefCell<Option<Arc<GroupLags>>>,
     is_reading: Cell<bool>,
     due: Cell<Instant>,
+    last_duration: Cell<Duration>,
     finished: Event,
     hasher: RandomState,
 }
@@ -63,10 +64,12 @@ impl LagCache {
             self.is_reading.set(true);
             runtime::spawn(refresh(console)).detach();
         }
-        if self.is_reading.get() {
+        let latest = || self.latest.borrow().clone().filter(|it| clock::mono().since(it.at) <= AGE_MAX);
+        // In a large cluster the wait would use up the caller's time, and the last reading will do.
+        if self.is_reading.get() && (latest().is_none() || self.last_duration.get() < wait / 4) {
             before(clock::mono().plus(wait), finished).await;
         }
-        self.latest.borrow().clone().filter(|it| clock::mono().since(it.at) <= AGE_MAX)
+        latest()
     }
 
     /// For how long the readings have seen the group at this position, with a lag.
@@ -106,7 +109,8 @@ async fn refresh(console: Rc<Console>) {
     };
     let lags = caller.compute(sum_up).await;
     let previous = cache.latest.replace(Some(lags));
-    cache.due.set(clock::mono().plus((clock::mono().since(began) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)));
+    cache.last_duration.set(clock::mono().since(began));
+    cache.due.set(clock::mono().plus((cache.last_duration.get() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)));
     cache.is_reading.set(false);
     cache.finished.notify();
     caller.compute(move || drop(previous)).await;
