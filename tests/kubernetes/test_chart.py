@@ -72,6 +72,24 @@ def test_brokers_that_all_lost_their_volumes_do_not_format_under_living_controll
 
 
 @pytest.mark.long
+def test_a_cluster_outlives_its_config_map_and_serves_beside_a_pod_that_is_down(namespace, release):
+    release.set({"brokers.count": 3, "dnsDelaySeconds": 600}).install()
+    cluster_id = release.cluster_id()
+    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    namespace.kubectl("delete", "configmap", "corelog-cluster")
+    release.set({"brokers.count": 4}).follow("change")
+    assert namespace.get("configmap", "corelog-cluster")["data"]["id"] == cluster_id
+
+    release.lose_volumes("corelog-1")
+    release.wait_for_log("corelog-1", "Kafka Server started")
+    assert "A pod is not ready" in release.set({"pods.annotations": {"roll": "1"}}).follow("change", check=False).err
+
+    release.replace("corelog-1", "corelog-2", "corelog-3")
+    endpoints = lambda: namespace.get("endpointslices", "--selector", "kubernetes.io/service-name=corelog-bootstrap")["items"][0]["endpoints"]
+    eventually(lambda: [it["conditions"]["ready"] for it in endpoints()] == [True] * 4, "all brokers are in the service", 120, pause=1)
+
+
+@pytest.mark.long
 def test_one_node_gets_more_brokers_but_no_more_controllers(namespace, release):
     release.follow("install")
     refused = release.set({"brokers.count": 3}).follow("change", check=False)
@@ -95,6 +113,7 @@ def test_brokers_are_removed_only_after_a_drain(namespace, release):
     release.tool("topics", "--create", "--topic", "orders", "--partitions", "10")
     load = namespace.load("corelog-bootstrap:9092", "orders")
     assert "must be drained" in namespace.kubectl("scale", "statefulset/corelog", "--replicas=4", check=False).err
+    assert "Raise brokers.count" in namespace.kubectl("scale", "statefulset/corelog", "--replicas=6", check=False).err
     assert "must be drained" in release.set({"brokers.count": 3}).apply_template(check=False).err
     assert len(release.pods()) == 5
 

@@ -22,7 +22,7 @@ key() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes "$@
 domain=$HELM_NAMESPACE.svc.cluster.local
 key -keyout $ca.key -out $ca.crt -subj /CN=$ca
 key -keyout tls.key -out tls.crt -subj /CN=by-$ca -CA $ca.crt -CAkey $ca.key -addext basicConstraints=CA:FALSE \
-  -addext "subjectAltName=DNS:*.corelog.$domain,DNS:*.corelog-controller.$domain,DNS:corelog-bootstrap.$domain,DNS:localhost,DNS:node"
+  -addext "subjectAltName=DNS:*.corelog.$domain,DNS:*.corelog-controller.$domain,DNS:corelog-bootstrap.$domain,DNS:corelog-registry.$domain,DNS:localhost,DNS:node"
 """
 
 
@@ -60,7 +60,7 @@ def test_the_example_serves_and_renews_its_authority(namespace, release, image, 
     read = lambda name: (release.directory / name).read_bytes()
     password = read("shop.password").decode()
     shop = login(release, "shop", password)
-    bootstrap = f"corelog-bootstrap.{namespace.name}.svc.cluster.local"
+    registry, mqtt = (f"corelog-{service}.{namespace.name}.svc.cluster.local" for service in ("registry", "mqtt"))
     load = namespace.load("corelog-bootstrap:9092", "orders", shop)
 
     assert release.tool("cluster", "list-endpoints").count("zone-a") == 3
@@ -69,9 +69,9 @@ def test_the_example_serves_and_renews_its_authority(namespace, release, image, 
     assert "uthentication failed" in str(from_outside(release, login(release, "admin", "wrong"), "topics", "--list"))
     curl = lambda *argv: release.shell(shlex.join(["curl", "-sS", "--cacert", "both.crt", *argv])).out
     assert "corelog_serving 1" in curl(f"https://corelog-1.corelog.{namespace.name}.svc.cluster.local:9644/metrics")
-    assert curl("-u", f"shop:{password}", f"https://{bootstrap}:8081/subjects") == "[]"
-    assert curl("-o", "/dev/null", "-w", "%{http_code}", f"https://{bootstrap}:8081/subjects") == "401"
-    assert "Verify return code: 0" in release.shell(f"openssl s_client -CAfile old.crt -connect {bootstrap}:8883 </dev/null").out
+    assert curl("-u", f"shop:{password}", f"https://{registry}:8081/subjects") == "[]"
+    assert curl("-o", "/dev/null", "-w", "%{http_code}", f"https://{registry}:8081/subjects") == "401"
+    assert "Verify return code: 0" in release.shell(f"openssl s_client -CAfile old.crt -connect {mqtt}:8883 </dev/null").out
     console = release.shell(f"""
         timeout 60 {example(GUIDE, "sh console").strip()} -n $HELM_NAMESPACE >/dev/null & trap 'kill $!' EXIT
         for path in console/ console/api/topics; do

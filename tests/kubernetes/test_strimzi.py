@@ -109,3 +109,17 @@ def test_a_roll_with_separate_controllers_waits_for_dns_caches_and_loses_nothing
         namespace.wait_until_ready(pod)
         load.pause(f"the replacement of {pod}")
     load.finish()
+
+
+@pytest.mark.long
+def test_after_a_full_restart_a_leader_does_not_wait(namespace, strimzi_image, tmp_path):
+    cluster = Cluster(namespace, strimzi_image, tmp_path, ["broker,controller"] * 3, **{"corelog.dns.cache.ms": 0})
+    cluster.tool("kafka-0", "topics", "--create", "--topic", "t", "--partitions", 6, "--replication-factor", 3)
+    for pod in cluster.pods:
+        files = namespace.get("configmap", pod)["data"]
+        files["server.config"] += "corelog.dns.cache.ms=3600000\n"
+        namespace.apply(resource("ConfigMap", pod, data=files))
+    namespace.kubectl("delete", "pod", *cluster.pods)
+    namespace.apply(*map(cluster.pod, cluster.pods))
+    probe = lambda pod: namespace.execute(pod, "/opt/kafka/kafka_readiness.sh", check=False).code
+    eventually(lambda: 0 in map(probe, cluster.pods), "a ready pod", 120, pause=1)

@@ -193,6 +193,8 @@ data:
       local short end=$(($(<$run/created) + DNS_DELAY_SECONDS))
       while ((EPOCHSECONDS < end)) && has_quorum; do
         echo $end >$run/ready-from
+        # An empty voter can copy the metadata only while there is a quorum.
+        [[ -z $has_formatted || $roles != *controller ]] || break
         short=$(ask 10 "$others" topics --describe --under-min-isr-partitions 2>/dev/null) || break
         ! grep -Eq "Replicas: ([0-9]+,)*$node\b" <<<"$short" || break
         waits "Waiting $DNS_DELAY_SECONDS s until DNS caches have this pod's new address."
@@ -247,6 +249,17 @@ data:
         api GET "/apis/apps/v1/namespaces/$POD_NAMESPACE/statefulsets/$CLUSTER_NAME" || return
         [ "$(field generation)" = 1 ] || has_run=yes
       fi
+      # The config map may have been deleted under a running cluster, whose id then counts.
+      if [ -z "$cluster_id$volume_id" ]; then
+        cluster_id=$(timeout 3 corelog cluster cluster-id --bootstrap-server "$others" --command-config $run/client.properties 2>/dev/null |
+          sed -n 's/^Cluster ID: //p') || true
+        has_run=$cluster_id
+        if [ -z "$cluster_id" ] && [[ $roles != *controller ]]; then
+          waits "Waiting for a controller to write the config map $record."
+          status=409
+          return 1
+        fi
+      fi
       for ((n = 0; n < CONTROLLERS; n++)); do nodes+=${has_run:+,\"node-$((first_voter + n))\":\"formatted\"}; done
       cluster_id=${cluster_id:-${volume_id:-${CLUSTER_ID:-$(corelog storage random-uuid)}}}
       api PATCH "$record_path" \
@@ -262,7 +275,7 @@ data:
     # Returns when the volume is formatted and recorded.
     prepare_volume() {
       local volume_id recorded
-      is_new_node=
+      is_new_node= has_formatted=
       volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
       while true; do
         if ! read_record; then
@@ -274,7 +287,9 @@ data:
         fi
         [ "$(field controllers)" = "$controllers" ] ||
           fail "The controllers cannot change: the cluster has $(field controllers), and this pod is set up for $controllers."
-        export CLUSTER_ID=${CLUSTER_ID:-$(field id)}
+        [ "${volume_id:-$(field id)}" = "$(field id)" ] ||
+          echo "The config map $record has the id $(field id), and this volume has $volume_id. Using the volume's."
+        [ -z "$volume_id" ] || export CLUSTER_ID=${CLUSTER_ID:-$volume_id}
         recorded=$(field "node-$node")
         [ -z "$volume_id" ] || break
         case ${CORELOG_FORMAT:-} in
@@ -286,7 +301,11 @@ data:
         waits "Not formatting: node $node has lost its volume, and the other nodes are down or lack some of its data. \
     Bring the volume back, or give up that data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
       done
-      [ -n "$volume_id" ] || CORELOG_FORMAT=only corelog env:
+      if [ -z "$volume_id" ]; then
+        export CLUSTER_ID=${CLUSTER_ID:-$(field id)}
+        CORELOG_FORMAT=only corelog env:
+        has_formatted=yes
+      fi
       until [ -n "$recorded" ] || api PATCH "$record_path" "{\"data\":{\"node-$node\":\"formatted\"}}"; do
         waits "Cannot write the config map $record. The API server said: $status"
       done
@@ -333,7 +352,7 @@ spec:
     - {name: controller, port: 9093}
     - {name: admin, port: 9644}
 ---
-# For bootstrap.servers: one address that stays, and leads to ready brokers.
+# For bootstrap.servers: one address that stays.
 apiVersion: v1
 kind: Service
 metadata:
@@ -342,6 +361,8 @@ metadata:
     app.kubernetes.io/name: corelog
     app.kubernetes.io/instance: corelog
 spec:
+  # Ready means that another pod may stop. Brokers also serve without that, and a client that is refused tries again.
+  publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: corelog}
   ports:
     - {name: client, port: 9092}

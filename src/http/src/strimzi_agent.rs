@@ -100,7 +100,7 @@ impl Agent {
             });
         }
         let now = self.node.now().mono;
-        if self.is_only_node() {
+        if now < self.ready_at.get() && (self.is_only_node() || self.leads_for_others()) {
             self.ready_at.set(now);
         }
         if now < self.ready_at.get() {
@@ -110,6 +110,12 @@ impl Agent {
             ));
         }
         text(StatusCode::OK, "ready")
+    }
+
+    /// During the delay a broker gets such a partition only if its other replicas were down too. Clients then need it.
+    fn leads_for_others(&self) -> bool {
+        let (image, id) = (self.node.image(), self.node.shared().identity.node_id);
+        image.partitions().any(|(_, partition)| partition.leader == id && partition.replicas.len() > 1)
     }
 
     /// No other node stops after this one, so a delay would only lengthen the outage.

@@ -37,6 +37,8 @@ config: {}
 
 # How long clients may keep a pod's old address: 30 s in CoreDNS, 30 s in the JVM, and a margin.
 dnsDelaySeconds: 65
+# Whether helm upgrade may begin while a pod is not ready. The roll then stops a second pod.
+upgradeWhileUnready: false
 clusterDomain: cluster.local
 
 scaleDown:

@@ -90,7 +90,8 @@ pub(super) fn check_pod(mut pod: Pod, findings: &mut Findings) {
     check_tls(&pod.keys, findings);
     // Only the pod can resolve references. A listener's keys must stay, so that the others fit together.
     let keys = pod.keys.into_iter().filter_map(|(key, value)| match value.contains("${") {
-        true => (key.contains("listener") || key.starts_with("rsm.")).then(|| (key, without_references(&value))),
+        true => (key.contains("listener") || key.starts_with("rsm.") || key.ends_with("policy.class.name"))
+            .then(|| (key, without_references(&value))),
         false => Some((key, value)),
     });
     let keys: Map = DEFAULTS.map(|(key, value)| (key.to_owned(), value.to_owned())).into_iter().chain(keys).collect();
@@ -146,10 +147,14 @@ fn check_providers(keys: &mut Map, findings: &mut Findings) {
 
 /// The certificates are the operator's. A user chooses only what may be negotiated.
 fn check_tls(keys: &Map, findings: &mut Findings) {
-    let chosen = ["ssl.cipher.suites", "ssl.enabled.protocols", "ssl.protocol"].map(|key| keys.get_key_value(key));
-    if chosen.iter().any(Option::is_some) {
-        let error = tls::client_config(&SecuritySettings::of_properties(chosen.into_iter().flatten())).err();
-        findings.problems.extend(error.map(|error| error.to_string()));
+    for (key, value) in keys.iter().filter(|(_, value)| !value.contains("${")) {
+        let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+        let name = of_listener.map_or(&**key, |(_, name)| name);
+        if ["ssl.cipher.suites", "ssl.enabled.protocols", "ssl.protocol"].contains(&name) {
+            let error = tls::client_config(&SecuritySettings::of_properties([(&name.to_owned(), value)])).err();
+            let place = of_listener.map_or_else(String::new, |(listener, _)| format!("Listener {listener}: "));
+            findings.problems.extend(error.map(|error| format!("{place}{error}")));
+        }
     }
 }
 

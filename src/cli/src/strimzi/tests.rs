@@ -118,6 +118,12 @@ fn every_obstacle_is_named_at_once() {
 }
 
 #[test]
+fn a_listeners_own_protocols_and_a_policy_by_reference_are_named() {
+    let config = json!({"listener.name.c-9093.ssl.enabled.protocols": "TLSv1.1", "alter.config.policy.class.name": "${strimzienv:P}"});
+    assert_problems(&kafka(json!({"config": config})), &["TLSv1.1", "alter.config.policy"]);
+}
+
+#[test]
 fn other_input_is_an_error_and_not_a_pass() {
     for input in
         ["", "{", "{}", r#"{"kind": "List", "items": []}"#, r#"{"kind": "Kafka"}"#, "kind: Kafka\nlisteners:\n"]

@@ -46,6 +46,8 @@ wait_out_dns_caches() {
   local short end=$(($(<$run/created) + DNS_DELAY_SECONDS))
   while ((EPOCHSECONDS < end)) && has_quorum; do
     echo $end >$run/ready-from
+    # An empty voter can copy the metadata only while there is a quorum.
+    [[ -z $has_formatted || $roles != *controller ]] || break
     short=$(ask 10 "$others" topics --describe --under-min-isr-partitions 2>/dev/null) || break
     ! grep -Eq "Replicas: ([0-9]+,)*$node\b" <<<"$short" || break
     waits "Waiting $DNS_DELAY_SECONDS s until DNS caches have this pod's new address."

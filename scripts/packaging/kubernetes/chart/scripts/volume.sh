@@ -32,6 +32,17 @@ read_record() {
     api GET "/apis/apps/v1/namespaces/$POD_NAMESPACE/statefulsets/$CLUSTER_NAME" || return
     [ "$(field generation)" = 1 ] || has_run=yes
   fi
+  # The config map may have been deleted under a running cluster, whose id then counts.
+  if [ -z "$cluster_id$volume_id" ]; then
+    cluster_id=$(timeout 3 corelog cluster cluster-id --bootstrap-server "$others" --command-config $run/client.properties 2>/dev/null |
+      sed -n 's/^Cluster ID: //p') || true
+    has_run=$cluster_id
+    if [ -z "$cluster_id" ] && [[ $roles != *controller ]]; then
+      waits "Waiting for a controller to write the config map $record."
+      status=409
+      return 1
+    fi
+  fi
   for ((n = 0; n < CONTROLLERS; n++)); do nodes+=${has_run:+,\"node-$((first_voter + n))\":\"formatted\"}; done
   cluster_id=${cluster_id:-${volume_id:-${CLUSTER_ID:-$(corelog storage random-uuid)}}}
   api PATCH "$record_path" \
@@ -49,7 +60,7 @@ others_have_the_data() {
 # Returns when the volume is formatted and recorded.
 prepare_volume() {
   local volume_id recorded
-  is_new_node=
+  is_new_node= has_formatted=
   volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
   while true; do
     if ! read_record; then
@@ -61,7 +72,9 @@ prepare_volume() {
     fi
     [ "$(field controllers)" = "$controllers" ] ||
       fail "The controllers cannot change: the cluster has $(field controllers), and this pod is set up for $controllers."
-    export CLUSTER_ID=${CLUSTER_ID:-$(field id)}
+    [ "${volume_id:-$(field id)}" = "$(field id)" ] ||
+      echo "The config map $record has the id $(field id), and this volume has $volume_id. Using the volume's."
+    [ -z "$volume_id" ] || export CLUSTER_ID=${CLUSTER_ID:-$volume_id}
     recorded=$(field "node-$node")
     [ -z "$volume_id" ] || break
     case ${CORELOG_FORMAT:-} in
@@ -73,7 +86,11 @@ prepare_volume() {
     waits "Not formatting: node $node has lost its volume, and the other nodes are down or lack some of its data. \
 Bring the volume back, or give up that data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
   done
-  [ -n "$volume_id" ] || CORELOG_FORMAT=only corelog env:
+  if [ -z "$volume_id" ]; then
+    export CLUSTER_ID=${CLUSTER_ID:-$(field id)}
+    CORELOG_FORMAT=only corelog env:
+    has_formatted=yes
+  fi
   until [ -n "$recorded" ] || api PATCH "$record_path" "{\"data\":{\"node-$node\":\"formatted\"}}"; do
     waits "Cannot write the config map $record. The API server said: $status"
   done

@@ -15,6 +15,15 @@
     {{- fail (printf "The controllers cannot change: the cluster has %s, and these values ask for %s. Set controllers.count and controllers.separate to match." .controllers $wanted) }}
   {{- end }}
 {{- end }}
+{{- /* A StatefulSet replaces its pods from the last to the first, whatever the state of those before. */}}
+{{- range (include "corelog.sets" . | fromYaml).sets }}
+  {{- with (lookup "apps/v1" "StatefulSet" $.Release.Namespace (print $.Release.Name .suffix)).status }}
+    {{- $ready := int (default 0 .readyReplicas) }}
+    {{- if and (not $values.upgradeWhileUnready) (gt $ready 0) (lt $ready (int .replicas)) (eq (toString .currentRevision) (toString .updateRevision)) }}
+      {{- fail "A pod is not ready, and a roll would stop a second one. Repair it first, or add --set upgradeWhileUnready=true." }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- if not (has (int $values.scaleDown.drainedTo) (list 0 $brokers)) }}
   {{- fail "scaleDown.drainedTo differs from brokers.count. If it is left from an earlier change, remove it." }}
 {{- end }}

@@ -57,6 +57,8 @@ spec:
   validations:
     - expression: "!variables.shrinks || object.metadata.?annotations[?'corelog/drained-to'].orValue('') == string(variables.replicas)"
       message: Brokers must be drained before they are removed. Use helm upgrade, or see docs/start/KUBERNETES.md#add-or-remove-brokers
+    - expression: "request.?subResource.orValue('') != 'scale' || variables.replicas <= {{ .Values.brokers.count }}"
+      message: The disruption budget would not cover further brokers. Raise brokers.count instead
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

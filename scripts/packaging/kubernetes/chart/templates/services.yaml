@@ -19,18 +19,29 @@ spec:
     - {name: admin, port: 9644}
 {{- end }}
 ---
-# For bootstrap.servers: one address that stays, and leads to ready brokers.
+# For bootstrap.servers: one address that stays.
 apiVersion: v1
 kind: Service
 metadata:
   {{- include "corelog.metadata" (list . "-bootstrap") | nindent 2 }}
 spec:
+  # Ready means that another pod may stop. Brokers also serve without that, and a client that is refused tries again.
+  publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: {{ $name }}}
   ports:
     - {name: client, port: 9092}
-    {{- range $port, $number := include "corelog.servicePorts" . | fromYaml }}
+{{- range $port, $number := include "corelog.servicePorts" . | fromYaml }}
+---
+# These clients may not try again, so they get only ready brokers.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "corelog.metadata" (list $ (print "-" $port)) | nindent 2 }}
+spec:
+  selector: {app.kubernetes.io/name: {{ $name }}}
+  ports:
     - {name: {{ $port }}, port: {{ $number }}}
-    {{- end }}
+{{- end }}
 {{- with .Values.external }}
 {{- range $id := until (ternary (int $.Values.brokers.count) 0 .enabled) }}
 {{- $external := $.Values.external }}
