@@ -140,6 +140,25 @@ def test_replicas_on_a_full_disk_give_way_and_return(disk, make_cluster, control
 
 
 @pytest.mark.loop_mount
+def test_a_java_leader_does_not_wait_for_a_follower_with_a_full_disk(disk, make_cluster):
+    cluster = start_with_disk(make_cluster(CORELOG, JAVA, CORELOG, controllers=[CORELOG], **NEVER_LAGS), disk)
+    for topic, replicas in {"followed": [2, 3, 1], "single": [1]}.items():
+        cluster.create_topic(topic, [replicas], min_insync_replicas=1)
+        write(cluster, topic, b"before")
+    with open(disk.path / "filler", "wb", buffering=0) as file:
+        while not health(cluster[1])["full_log_dirs"]:
+            with contextlib.suppress(OSError):
+                while True:
+                    file.write(bytes(1 << 16))
+            cluster.produce("single", [bytes(900_000)])
+        cluster.wait_for_state("followed", lambda state: state.isr == {2, 3}, "broker 1 gives way")
+        write(cluster, "followed", b"meanwhile")
+    (disk.path / "filler").unlink()
+    cluster.wait_for_state("followed", lambda state: state.isr == {1, 2, 3}, "broker 1 is back")
+    write(cluster, "single", b"after")
+
+
+@pytest.mark.loop_mount
 def test_a_leader_on_a_full_disk_gives_way_only_when_its_follower_has_all_acknowledged_records(disk, make_cluster):
     cluster = make_cluster(CORELOG, CORELOG, CORELOG, controllers=[CORELOG], broker_session_timeout_ms=60_000, **NEVER_LAGS)
     start_with_disk(cluster, disk)

@@ -61,12 +61,19 @@ pub struct Blockage {
     /// Set by the heartbeat thread.
     pub is_first_core_stalled: AtomicBool,
     wants_fence: AtomicBool,
+    /// See [`Watcher::release_java_leaders`]. The broker goes on answering meanwhile.
+    releases_java_leaders: AtomicBool,
 }
 
 impl Blockage {
     /// True while another core or the publisher is stalled.
     pub fn wants_fence(&self) -> bool {
         self.wants_fence.load(Relaxed)
+    }
+
+    /// What the heartbeat says.
+    pub fn asks_for_fence(&self) -> bool {
+        self.wants_fence() || self.releases_java_leaders.load(Relaxed)
     }
 
     /// Takes note of the brokers in `image`.
@@ -86,6 +93,8 @@ struct Watcher {
     checks_without_calls: u32,
     publisher: Stall,
     voter: Stall,
+    /// The checks for which all log directories have been withdrawn.
+    all_withdrawn: Stall,
     /// The applied metadata offset and the number of logs opened or deleted, at the last check.
     published: (Offset, u64),
 }
@@ -103,6 +112,7 @@ pub async fn run(member: Rc<Member>, ports: Vec<u16>) {
         checks_without_calls: 0,
         publisher: Stall::default(),
         voter: Stall::default(),
+        all_withdrawn: Stall::default(),
         published: (Offset(-1), 0),
     };
     let _watchdog = start_watchdog(&watcher.member, interval, watcher.limit, ports);
@@ -110,6 +120,7 @@ pub async fn run(member: Rc<Member>, ports: Vec<u16>) {
     loop {
         probes.check(&shard, watcher.limit).await;
         watcher.check_dirs();
+        watcher.release_java_leaders(interval);
         watcher.check_broker();
         or(runtime::sleep(interval), shard.membership.log_dir_full.listen()).await;
     }
@@ -141,6 +152,25 @@ impl Watcher {
             if withdrawal.check(!is_stalled && !health.is_full()) {
                 set_withdrawn(&self.member, dir, withdrawal.is_withdrawn);
             }
+        }
+    }
+
+    /// Apache Kafka holds its high watermark for a follower outside the ISR until that is fenced, or has lagged for
+    /// `replica.lag.time.max.ms`. So a broker without a usable disk, where Kafka would exit, is fenced for that time.
+    fn release_java_leaders(&mut self, interval: Duration) {
+        let (shard, blockage) = (&self.member.shard, &self.member.blockage);
+        let checks = self.all_withdrawn.count(self.dirs.iter().any(|(_, withdrawal)| !withdrawal.is_withdrawn));
+        let lag_time = || Duration::from_millis(shard.shared.config.settings.number("replica.lag.time.max.ms"));
+        let is_wanted = checks > 0
+            && interval.saturating_mul(checks - 1) <= lag_time()
+            && shard.image().brokers().any(|broker| broker.is_active() && !broker.reports_log_ends());
+        if blockage.releases_java_leaders.swap(is_wanted, Relaxed) != is_wanted {
+            if is_wanted {
+                tracing::warn!(
+                    "no log dir is usable; asking to be fenced, so that Java leaders do not wait for this broker"
+                );
+            }
+            shard.membership.heartbeat_wanted.notify();
         }
     }
 

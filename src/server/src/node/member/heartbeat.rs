@@ -89,7 +89,7 @@ impl Sender {
                     broker_id: shard.shared.identity.node_id.0,
                     broker_epoch: epoch,
                     current_metadata_offset: self.member.facts().applied_offset.0,
-                    want_fence: want_fence || self.member.blockage.wants_fence(),
+                    want_fence: want_fence || self.member.blockage.asks_for_fence(),
                     want_shut_down,
                     offline_log_dirs,
                     cordoned_log_dirs: can_cordon.then(|| self.directory_ids(LogDir::is_cordoned)),
