@@ -44,6 +44,9 @@ UNITS = {
     "tutorial": ("/home/kafka/logs", [
         f'Environment="{OPTIONS}"', "ExecStart=/bin/sh -c 'start-kafka /etc/kafka/server.properties >/home/kafka/kafka.log 2>&1'",
     ]),
+    "oneshot": ("/home/kafka/logs", [
+        "Type=oneshot", "RemainAfterExit=yes", f'Environment="{OPTIONS}"', "ExecStart=/usr/local/bin/start-kafka -daemon /etc/kafka/server.properties",
+    ]),
     "role": ("/usr/local/kafka/100% $data", [
         "Type=forking", "EnvironmentFile=/etc/default/kafka", "WorkingDirectory=/etc/kafka", "MemoryMax=4G", "UMask=0027",
         "ExecStart=/usr/local/bin/start-kafka -daemon server.properties --override log.dirs=${DATA}",
@@ -141,7 +144,7 @@ def test_what_would_fail_is_refused_while_kafka_runs_and_a_failed_start_brings_k
 
 
 def test_other_directories_are_refused_and_a_kafka_that_cannot_start_brings_corelog_back(machine):
-    start_kafka(machine, "tutorial")
+    start_kafka(machine, "oneshot")
     take_over, hand_back = "corelog takeover --accept-outage --service kafka", "corelog hand-back --accept-outage"
     machine("cp -a /home/kafka/logs /home/kafka/old; cp -a /etc/kafka/server.properties /tmp/generated")
     assert "Kafka runs on /home/kafka/logs" in machine.refusal(f"{take_over} --override log.dirs=/home/kafka/old")
@@ -153,8 +156,10 @@ def test_other_directories_are_refused_and_a_kafka_that_cannot_start_brings_core
     assert "t\n" in machine("corelog topics --via-node /etc/kafka/server.properties --list")
 
     machine("mkdir /home/kafka/logs/lost+found")
-    assert "lost+found" in machine.refusal(f"{hand_back} --check")
+    assert "lost+found" in machine.refusal(f"{hand_back} --check --kafka-is-upgraded")
     machine("rmdir /home/kafka/logs/lost+found; mv /usr/local/bin/start-kafka /root")
+    assert "does not exist" in machine.refusal(hand_back)
+    machine("sed s/kafka-libs/no-libs/ /root/start-kafka | install /dev/stdin /usr/local/bin/start-kafka")
     assert "corelog runs again" in machine.refusal(hand_back) and machine("systemctl is-enabled kafka corelog || true") == "disabled\nenabled\n"
     machine("write two; mv /root/start-kafka /usr/local/bin; systemctl stop corelog")
     assert "enabled, and not running" in machine("corelog doctor || true")

@@ -131,6 +131,12 @@ def test_a_transaction_before_a_groups_first_commit_is_named(node):
     consumer = member(node, "new", "first")
     assert set(findings(node, "new")) == {"open_transaction"}
     producer.abort_transaction()
+    eventually(lambda: diagnosis(node, "new")["has_only_markers"], "aborted records are no lag")
+    producer.begin_transaction()
+    producer.produce("first", b"open again", timestamp=int(time.time() - 100) * 1000)
+    producer.flush()
+    eventually(lambda: set(findings(node, "new")) == {"open_transaction"}, "the transaction after the aborted one")
+    producer.abort_transaction()
     consumer.close()
 
 

@@ -250,11 +250,8 @@ struct Process(u32);
 impl Process {
     /// With `is_described`, the unit's main process stands for a JVM that cannot be recognized.
     fn of_kafka(unit: &Unit, is_described: bool) -> Result<Self, String> {
-        let (name, group) = (unit.get("Id"), unit.get("ControlGroup"));
-        let entries = fs::list_dir(Path::new("/proc"), |_| false).map_err(|error| format!("/proc: {error}"))?;
-        let is_in_unit = |it: &Self| it.text("cgroup").is_ok_and(|text| text.lines().any(|line| line.ends_with(group)));
-        let processes = entries.iter().filter_map(|entry| entry.name.parse().ok().map(Self));
-        let found = Vec::from_iter(processes.filter(|it| !group.is_empty() && is_in_unit(it) && it.is_kafka()));
+        let name = unit.get("Id");
+        let found = Vec::from_iter(unit.processes().into_iter().map(Self).filter(|it| it.is_kafka()));
         match (&found[..], unit.get("MainPID").parse()) {
             ([only], _) => Ok(*only),
             ([], Ok(main @ 1..)) if is_described => Ok(Self(main)),

@@ -49,6 +49,8 @@ pub type Offsets = BTreeMap<String, BTreeMap<i32, i64>>;
 /// The cluster just before the node stops.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Observation {
+    /// False if the cluster could not be asked.
+    pub is_taken: bool,
     /// Why the cluster cannot spare the node.
     pub objections: Vec<String>,
     /// Of the partitions in whose ISR the node is.

@@ -57,6 +57,17 @@ impl Unit {
         self.activity() == Activity::Stopped || !matches!(self.get("NRestarts"), "" | "0")
     }
 
+    /// The ids of those in its control group.
+    pub fn processes(&self) -> Vec<u32> {
+        let group = self.get("ControlGroup");
+        let is_member = |id: &u32| {
+            let groups = fs::read(Path::new(&format!("/proc/{id}/cgroup"))).unwrap_or_default();
+            !group.is_empty() && String::from_utf8_lossy(&groups).lines().any(|line| line.ends_with(group))
+        };
+        let entries = fs::list_dir(Path::new("/proc"), |_| false).unwrap_or_default();
+        entries.iter().filter_map(|entry| entry.name.parse().ok()).filter(is_member).collect()
+    }
+
     pub fn exists(&self) -> bool {
         self.get("LoadState") == "loaded"
     }
@@ -65,6 +76,10 @@ impl Unit {
         let has_job = !matches!(self.get("Job"), "" | "0");
         match self.get("ActiveState") {
             _ if self.get("SubState").starts_with("auto-restart") => Activity::Stopped,
+            // With RemainAfterExit=, a unit stays active without its JVM.
+            "active" if !has_job && self.get("SubState") == "exited" && self.processes().is_empty() => {
+                Activity::Stopped
+            }
             "active" | "reloading" if !has_job => Activity::Running,
             "inactive" | "failed" if !has_job => Activity::Stopped,
             _ => Activity::Changing,

@@ -6,11 +6,13 @@ use crate::commands::balancing::may_stop::objections_to_stop;
 use crate::commands::balancing::voters::Quorum;
 use crate::switch::state::{NodeFacts, Observation, Offsets};
 use corelog_base::{ErrorCode, TopicPartition};
+use corelog_ring::clock;
 use corelog_ring::plain::pause;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn explain(error: &ClientError) -> String {
     format!(
@@ -39,7 +41,7 @@ pub fn observe(cluster: &mut Cluster, node: &NodeFacts) -> Result<Observation, C
     }
     // Last, because the groups can take long.
     let objections = objections_to_stop(cluster, node.id)?;
-    Ok(Observation { objections, log_ends, group_offsets })
+    Ok(Observation { is_taken: true, objections, log_ends, group_offsets })
 }
 
 /// Waits until the node is in sync, or `on_wait` fails. That gets what is awaited. Returns the offsets that are lower than `before`.
@@ -85,11 +87,15 @@ fn pending(
     if node.is_broker && brokers.iter().all(|broker| broker.node_id != node.id) {
         return Ok(Err(format!("broker {} to register", node.id)));
     }
+    // The registration and the ISR entries of a killed process last until its session ends.
+    if node.is_broker && cluster.connect(node.id, clock::mono().plus(CONNECT_TIMEOUT)).is_err() {
+        return Ok(Err(format!("broker {} to answer", node.id)));
+    }
     let (mut existing, mut behind) = (BTreeSet::new(), 0);
     for topic in cluster.topics()?.into_values() {
         let was_in_sync = |index| before.log_ends.get(&topic.name).is_some_and(|ends| ends.contains_key(index));
         // Without an observation all of the node's replicas count.
-        for partition in topic.partitions.iter().filter(|it| before.log_ends.is_empty() || was_in_sync(&it.index)) {
+        for partition in topic.partitions.iter().filter(|it| !before.is_taken || was_in_sync(&it.index)) {
             let is_back = partition.leader.is_some() && partition.isr.contains(&node.id);
             behind += usize::from(partition.replicas.contains(&node.id) && !is_back);
             existing.extend(was_in_sync(&partition.index).then(|| TopicPartition::new(&*topic.name, partition.index)));

@@ -215,6 +215,10 @@ impl<'a, 'b> Session<'a, 'b> {
 
     /// False if it has failed to start.
     pub fn start(&mut self, name: &str) -> Result<bool, String> {
+        let unit = Unit::show(name)?;
+        if unit.activity() == Activity::Stopped && unit.get("ActiveState") == "active" {
+            self.stop(name)?;
+        }
         self.say(format!("Starting {name}."));
         let _ = systemctl(&["reset-failed", name]);
         systemctl(&["start", "--no-block", name])?;

@@ -27,8 +27,8 @@ use std::path::{Path, PathBuf};
 pub const ANSWER_PREFIX: &str = "answer=";
 /// Apache Kafka does not have the topic keys of schema validation.
 const VALIDATION_PREFIXES: [&str; 2] = ["confluent.key.", "confluent.value."];
-/// For its checkpoints and snapshots.
-const KAFKA_FREE_BYTES_MIN: u64 = 2 << 20;
+/// Kafka exits at the first write that fails, and has to catch up.
+const KAFKA_FREE_BYTES_MIN: u64 = 64 << 20;
 
 #[derive(Serialize, Deserialize)]
 pub struct Request {
@@ -170,7 +170,7 @@ fn metadata(dir: &Path) -> Result<MetadataImage, String> {
 fn check_hand_back(dirs: &[PathBuf], node: &NodeFacts) -> Result<Vec<String>, String> {
     let metadata_dir = dirs.iter().find(|dir| fs::exists(&dir.join(store::METADATA_PARTITION_DIR)));
     let image = metadata(metadata_dir.ok_or("No log directory has the metadata log. Is its disk mounted?")?)?;
-    let mut problems = Vec::from_iter(dirs.iter().flat_map(|dir| obstacles_for_kafka(dir)));
+    let mut problems = Vec::new();
     for (name, level) in image.features() {
         let known = node.feature_levels.get(name).copied().unwrap_or(0);
         problems.extend((level > known).then(|| {
@@ -178,6 +178,7 @@ fn check_hand_back(dirs: &[PathBuf], node: &NodeFacts) -> Result<Vec<String>, St
         }));
     }
     problems.retain(|_| !node.feature_levels.is_empty());
+    problems.extend(dirs.iter().flat_map(|dir| obstacles_for_kafka(dir)));
     for topic in image.configured(ResourceType::Topic) {
         let keys =
             image.topic_overrides(topic).filter(|(key, _)| VALIDATION_PREFIXES.iter().any(|it| key.starts_with(it)));
@@ -204,7 +205,9 @@ fn obstacles_for_kafka(log_dir: &Path) -> Vec<String> {
     let is_full = fs::free_and_total_bytes(log_dir).is_ok_and(|(free, _)| free < KAFKA_FREE_BYTES_MIN);
     unknown
         .chain(
-            is_full.then(|| format!("Kafka cannot start on the full disk of {}. Free some space.", log_dir.display())),
+            is_full.then(|| {
+                format!("Kafka would fail on the nearly full disk of {}. Free some space.", log_dir.display())
+            }),
         )
         .collect()
 }

@@ -114,7 +114,7 @@ async fn of_groups(caller: &Caller<'_>, wait: Duration) -> Option<(Vec<Finding>,
     }
     let (lags, permissions) = (caller.console.group_lags.get(caller, wait).await?, caller.permissions.clone());
     let mut found = Vec::from_iter((!lags.is_complete).then(|| groups_unchecked("Not all groups could be read.")));
-    let (mut groups, left_out) = caller.compute(move || suspects(&lags, &permissions)).await;
+    let (mut groups, left_out, mut is_undecided) = caller.compute(move || suspects(&lags, &permissions)).await;
     if left_out > 0 {
         found.push(groups_unchecked(&format!(
             "{left_out} further group(s) have a lag at an offset that does not move."
@@ -130,7 +130,7 @@ async fn of_groups(caller: &Caller<'_>, wait: Duration) -> Option<(Vec<Finding>,
         .iter()
         .zip(&members)
         .map(|(group, members)| Box::pin(group.diagnose(caller, members.as_deref(), &survey)));
-    let (diagnoses, mut is_undecided) = (join_all(diagnoses.collect()).await, false);
+    let diagnoses = join_all(diagnoses.collect()).await;
     for (group, diagnosis) in groups.iter().zip(diagnoses) {
         is_undecided |= diagnosis.is_undecided;
         // Most clusters have groups that nobody uses any more, which must not hide a real warning.
@@ -145,8 +145,9 @@ async fn of_groups(caller: &Caller<'_>, wait: Duration) -> Option<(Vec<Finding>,
     Some((found, is_undecided))
 }
 
-/// The user's groups that are likeliest to stand still, and the number of others that do.
-fn suspects(lags: &GroupLags, permissions: &Permissions) -> (Vec<Group>, usize) {
+/// The user's groups that are likeliest to stand still, the number of others that do, and whether further ones with
+/// members may.
+fn suspects(lags: &GroupLags, permissions: &Permissions) -> (Vec<Group>, usize, bool) {
     let urgency = |group: &GroupLag| {
         permissions.allow(Operation::Describe, ResourceType::Group, &group.listed.group_id).then_some(())?;
         let visible =
@@ -166,5 +167,6 @@ fn suspects(lags: &GroupLags, permissions: &Permissions) -> (Vec<Group>, usize) 
     let left_out = [&active, &empty].into_iter().flat_map(|it| it.iter().skip(GROUPS_EXAMINED_MAX));
     let examined = [&active, &empty].into_iter().flat_map(|it| it.iter().take(GROUPS_EXAMINED_MAX));
     let examined = examined.map(|it| Group::new(it.listed.clone(), it.coordinator)).collect();
-    (examined, left_out.filter(|it| it.standing_ms >= STANDING_MS).count())
+    let is_undecided = active.iter().skip(GROUPS_EXAMINED_MAX).any(|it| it.standing_ms < STANDING_MS);
+    (examined, left_out.filter(|it| it.standing_ms >= STANDING_MS).count(), is_undecided)
 }

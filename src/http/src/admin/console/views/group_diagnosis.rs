@@ -6,9 +6,9 @@ use super::members::Member;
 use super::{Caller, transactions};
 use crate::admin::console::partitions::{EARLIEST, Survey};
 use crate::admin::console::records::Reader;
-use corelog_base::BrokerId;
+use corelog_base::{BrokerId, Offset};
 use corelog_config::topic;
-use corelog_record::batches;
+use corelog_record::{FetchedBatches, batches};
 use corelog_ring::runtime;
 use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use serde::Serialize;
@@ -23,6 +23,8 @@ const PARTITIONS_WATCHED_MAX: usize = 512;
 const PARTITIONS_READ_MAX: usize = 8;
 /// The first batch comes whole.
 const READ_BYTES: i32 = 4096;
+/// More aborted records than these count as unread.
+const ABORTED_BYTES_MAX: i32 = 256 << 10;
 /// For all reads. What is not read by then stays without a cause.
 const READ_TIMEOUT: Duration = Duration::from_millis(800);
 /// Three of the clients' default intervals between commits.
@@ -205,7 +207,21 @@ async fn read_next(caller: &Caller<'_>, position: &Position) -> Option<Next> {
         return Some(Next::Deleted { count: start - offset });
     }
     caller.permissions.allow(Operation::Read, ResourceType::Topic, &position.topic.name).then_some(())?;
-    let (fetched, _) = reader.fetch(offset, READ_BYTES, false).await.ok()?;
+    let (mut fetched, _) = reader.fetch(offset, READ_BYTES, false).await.ok()?;
+    let first = batches(&fetched.records).flatten().map(|batch| batch.header()).find(|it| !it.is_control());
+    if first.is_some_and(|it| it.is_transactional() && it.base_offset() < fetched.last_stable_offset) {
+        let (stable, _) = reader.fetch(offset, ABORTED_BYTES_MAX, true).await.ok()?;
+        let mut all = FetchedBatches::new(stable.records, Offset(offset), 0).with_aborted(stable.aborted);
+        // A consumer does not commit past aborted records.
+        if all.by_ref().all(|batch| batch.is_ok_and(|it| !it.is_for_consumers()))
+            && all.position() >= stable.last_stable_offset
+        {
+            if stable.last_stable_offset >= stable.high_watermark {
+                return Some(Next::OnlyMarkers);
+            }
+            (fetched, _) = reader.fetch(stable.last_stable_offset.0, READ_BYTES, false).await.ok()?;
+        }
+    }
     let headers = || batches(&fetched.records).flatten().map(|batch| batch.header());
     let Some(first) = headers().find(|it| !it.is_control() && it.count() > 0) else {
         return headers().last().filter(|it| it.next_offset() >= fetched.high_watermark).map(|_| Next::OnlyMarkers);
