@@ -1,4 +1,4 @@
-//! Loads a node's configuration from its properties file from a container's environment, or from a pod of Strimzi.
+//! Loads a node's configuration from its properties file, from a container's environment, or from a pod of Strimzi.
 
 use crate::{container, strimzi};
 use corelog_config::{Config, ConfigError, Given, Outside};

@@ -57,7 +57,7 @@ impl Unit {
         self.activity() == Activity::Stopped || !matches!(self.get("NRestarts"), "" | "0")
     }
 
-    /// The ids of those in its control group.
+    /// The ids of the processes in its control group.
     pub fn processes(&self) -> Vec<u32> {
         let group = self.get("ControlGroup");
         let is_member = |id: &u32| {

@@ -22,6 +22,7 @@ pub fn drop_in(kafka: &KafkaService, program: &str, environment_file: &str) -> S
 pub fn as_kafka(kafka: &KafkaService, environment_file: &str) -> String {
     let mut lines = vec!["[Unit]".to_owned(), "After=remote-fs.target".to_owned()];
     lines.extend(kafka.dependencies.iter().cloned());
+    // A node with several disks goes on without one.
     if let [only] = &kafka.log_dirs[..] {
         lines.push(format!("RequiresMountsFor={}", quoted(only)));
     }

@@ -1,6 +1,7 @@
 //! What the cluster holds before a node stops, and whether it holds that again afterwards.
 
 use crate::client::offsets::LATEST;
+use crate::client::topics::Partition;
 use crate::client::{ClientError, Cluster};
 use crate::commands::balancing::may_stop::objections_to_stop;
 use crate::commands::balancing::voters::Quorum;
@@ -72,9 +73,11 @@ pub fn await_return(
 /// The node's replicas that are not in sync.
 pub fn count_behind(cluster: &mut Cluster, node: &NodeFacts) -> Result<usize, ClientError> {
     let partitions = cluster.topics()?.into_values().flat_map(|topic| topic.partitions);
-    Ok(partitions
-        .filter(|it| it.replicas.contains(&node.id) && (it.leader.is_none() || !it.isr.contains(&node.id)))
-        .count())
+    Ok(partitions.filter(|it| is_behind(it, node.id)).count())
+}
+
+fn is_behind(partition: &Partition, node: i32) -> bool {
+    partition.replicas.contains(&node) && !(partition.leader.is_some() && partition.isr.contains(&node))
 }
 
 /// The observed partitions that still exist, or else what the node has yet to do.
@@ -96,8 +99,7 @@ fn pending(
         let was_in_sync = |index| before.log_ends.get(&topic.name).is_some_and(|ends| ends.contains_key(index));
         // Without an observation all of the node's replicas count.
         for partition in topic.partitions.iter().filter(|it| !before.is_taken || was_in_sync(&it.index)) {
-            let is_back = partition.leader.is_some() && partition.isr.contains(&node.id);
-            behind += usize::from(partition.replicas.contains(&node.id) && !is_back);
+            behind += usize::from(is_behind(partition, node.id));
             existing.extend(was_in_sync(&partition.index).then(|| TopicPartition::new(&*topic.name, partition.index)));
         }
     }
@@ -105,8 +107,8 @@ fn pending(
         return Ok(Err(format!("{behind} replica(s) to catch up")));
     }
     let quorum = Quorum::watch(cluster, node.id)?;
-    let is_behind = quorum.voters.contains_key(&node.id) && !quorum.caught_up.contains(&node.id);
-    Ok(if is_behind { Err(format!("voter {} to catch up", node.id)) } else { Ok(existing) })
+    let is_voter_behind = quorum.voters.contains_key(&node.id) && !quorum.caught_up.contains(&node.id);
+    Ok(if is_voter_behind { Err(format!("voter {} to catch up", node.id)) } else { Ok(existing) })
 }
 
 fn regressions(

@@ -34,7 +34,7 @@ const KAFKA_FREE_BYTES_MIN: u64 = 64 << 20;
 pub struct Request {
     pub properties_file: String,
     pub overrides: Vec<(String, String)>,
-    /// Those that Kafka had locked.
+    /// The log directories that Kafka had locked.
     pub log_dirs: Vec<PathBuf>,
     pub node: NodeFacts,
     pub step: Step,
