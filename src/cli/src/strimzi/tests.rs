@@ -27,27 +27,57 @@ fn log4j_levels_become_those_of_the_nearest_loggers() {
     assert!(found.is_json && found.warning().unwrap().contains("org.eclipse=INFO, corelog.raft=LOUD."));
 }
 
+const OLD_LOG: &str = "a/log/__cluster_metadata-0";
+const NEW_LOG: &str = "b/log/__cluster_metadata-0";
+const ORIGINAL: &str = "a/corelog-metadata-moved";
+
+/// Starts a node whose metadata belongs on volume `b`. Takes and returns each folder with the content of its segment.
+fn after_a_start(before: &[(&str, &str)]) -> Vec<(String, String)> {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = ["a/log", "b/log"].map(|dir| root.path().join(dir));
+    dirs.iter().for_each(|dir| std::fs::create_dir_all(dir).unwrap());
+    for (dir, content) in before {
+        std::fs::create_dir(root.path().join(dir)).unwrap();
+        std::fs::write(root.path().join(dir).join("0.log"), content).unwrap();
+    }
+    move_metadata_log(&dirs, &dirs[1]).unwrap();
+    let folders =
+        ["a", "a/log", "b", "b/log"].into_iter().flat_map(|dir| std::fs::read_dir(root.path().join(dir)).unwrap());
+    let with_content = |folder: std::path::PathBuf| {
+        let content = std::fs::read_to_string(folder.join("0.log")).ok()?;
+        Some((folder.strip_prefix(root.path()).unwrap().display().to_string(), content))
+    };
+    folders.filter_map(|entry| with_content(entry.unwrap().path())).collect()
+}
+
 #[test]
 fn a_move_of_the_metadata_log_is_completed_from_every_step() {
-    let (old, new) = ("a/log/__cluster_metadata-0", "b/log/__cluster_metadata-0");
-    let (copy, original) = ("b/corelog-metadata-copy", "a/corelog-metadata-moved");
-    let steps: [&[_]; 4] = [
-        &[(old, "whole")],
-        &[(old, "whole"), (copy, "torn")],
-        &[(original, "whole"), (copy, "whole")],
-        &[(original, "torn"), (new, "whole")],
+    let (copy, deleted) = ("b/corelog-metadata-copy", "a/corelog-metadata-copy");
+    let steps: [&[_]; 9] = [
+        &[(OLD_LOG, "whole")],
+        &[(OLD_LOG, "whole"), (copy, "torn")],
+        &[(ORIGINAL, "whole"), (copy, "whole")],
+        &[(ORIGINAL, "whole"), (NEW_LOG, "whole")],
+        &[(deleted, "torn"), (NEW_LOG, "whole")],
+        &[(NEW_LOG, "whole")],
+        // The new volume was damaged or lost, or the user went back to the old one.
+        &[(ORIGINAL, "whole"), (copy, "wrong")],
+        &[(ORIGINAL, "whole")],
+        &[("b/corelog-metadata-moved", "whole"), (deleted, "whole")],
     ];
     for step in steps {
-        let root = tempfile::tempdir().unwrap();
-        let dirs = ["a/log", "b/log"].map(|dir| root.path().join(dir));
-        dirs.iter().for_each(|dir| std::fs::create_dir_all(dir).unwrap());
-        for (dir, content) in step {
-            std::fs::create_dir(root.path().join(dir)).unwrap();
-            std::fs::write(root.path().join(dir).join("0.log"), content).unwrap();
-        }
-        move_metadata_log(&dirs, &dirs[1]).unwrap();
-        assert_eq!(std::fs::read(root.path().join(new).join("0.log")).unwrap(), b"whole", "{step:?}");
-        assert!([old, copy, original].iter().all(|dir| !root.path().join(dir).exists()), "{step:?}");
+        assert_eq!(after_a_start(step), [(NEW_LOG.to_owned(), "whole".to_owned())], "{step:?}");
+    }
+}
+
+#[test]
+fn an_original_that_differs_from_the_log_in_use_is_kept_and_never_moved() {
+    for in_use in ["", "other"] {
+        let found = after_a_start(&[(ORIGINAL, "whole"), (NEW_LOG, in_use)]);
+        let [(kept, content), log] = &found[..] else { panic!("{found:?}") };
+        assert!(kept.starts_with("a/corelog-metadata-kept-") && content == "whole", "{found:?}");
+        assert_eq!(*log, (NEW_LOG.to_owned(), in_use.to_owned()));
+        assert_eq!(after_a_start(&[(kept, "whole")]), found[..1]);
     }
 }
 

@@ -9,6 +9,7 @@ use corelog_config::Config;
 use corelog_log::directories::dir;
 use corelog_log_dirs::KNOWN_DIRS;
 use corelog_metadata::store::METADATA_PARTITION_DIR;
+use corelog_ring::file::{File, OpenMode};
 use corelog_ring::{clock, fs};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,9 @@ use std::path::{Path, PathBuf};
 /// The names of the metadata log during a move. They are beside the log directory, where Kafka refuses unknown folders.
 const COPY: &str = "corelog-metadata-copy";
 const ORIGINAL: &str = "corelog-metadata-moved";
+/// With the time: an original that differs from the log in use.
+const KEPT: &str = "corelog-metadata-kept";
+const COMPARED_BYTES: usize = 1 << 20;
 
 /// Formats the empty volumes, as Strimzi does at each start, and moves the metadata log to `metadata.log.dir`. Does
 /// nothing outside a pod of Strimzi.
@@ -53,28 +57,68 @@ fn format(config: &Config, input: &Path) -> Result<(), String> {
 }
 
 /// Strimzi deletes the log on the old volume, which an only controller would not survive. At no step are there two logs,
-/// and the next start completes a move that was interrupted.
+/// and the next start completes a move that was interrupted, even if the new volume was lost meanwhile.
 pub(super) fn move_metadata_log(log_dirs: &[PathBuf], to: &Path) -> io::Result<()> {
     let (target, copy) = (to.join(METADATA_PARTITION_DIR), to.with_file_name(COPY));
-    let others = || log_dirs.iter().filter(|dir| *dir != to);
-    if !fs::exists(&target) {
-        if let Some(from) = others().find(|dir| fs::exists(&dir.join(METADATA_PARTITION_DIR))) {
-            tracing::info!("moving the metadata log from {} to {}", from.display(), to.display());
-            let _lock = fs::lock(&from.join(".lock"))?;
-            copy_files(&from.join(METADATA_PARTITION_DIR), &copy)?;
-            if let Ok(known) = fs::read(&from.join(KNOWN_DIRS)) {
-                fs::write_atomic(&to.join(KNOWN_DIRS), &known)?;
-            }
-            fs::rename(&from.join(METADATA_PARTITION_DIR), &from.with_file_name(ORIGINAL))?;
+    let find = |path_in: fn(&Path) -> PathBuf| {
+        log_dirs.iter().map(move |dir| (dir, path_in(dir))).filter(|(_, path)| fs::exists(path))
+    };
+    let originals = || find(|dir| dir.with_file_name(ORIGINAL));
+    let source = find(|dir| dir.join(METADATA_PARTITION_DIR)).chain(originals()).next();
+    if let Some((from, log)) = source.filter(|_| !fs::exists(&target)) {
+        tracing::info!("moving the metadata log from {} to {}", from.display(), to.display());
+        let _lock = fs::lock(&from.join(".lock"))?;
+        copy_files(&log, &copy)?;
+        if !has_same_files(&log, &copy)? {
+            return Err(io::Error::other(format!("{} differs from {}", copy.display(), log.display())));
         }
-        // Only the renamed original proves that the copy is whole.
-        if !fs::exists(&copy) || !others().any(|dir| fs::exists(&dir.with_file_name(ORIGINAL))) {
-            return Ok(());
+        if let Ok(known) = fs::read(&from.join(KNOWN_DIRS)) {
+            fs::write_atomic(&to.join(KNOWN_DIRS), &known)?;
         }
+        fs::rename(&log, &from.with_file_name(ORIGINAL))?;
         fs::rename(&copy, &target)?;
     }
-    let originals = others().map(|dir| dir.with_file_name(ORIGINAL));
-    originals.filter(|path| fs::exists(path)).try_for_each(|path| fs::remove_dir_all(&path))
+    for (_, original) in originals() {
+        if has_same_files(&original, &target)? {
+            // A half-deleted original must not become the source of a move.
+            fs::remove_dir_all(&original.with_file_name(COPY))?;
+            fs::rename(&original, &original.with_file_name(COPY))?;
+        } else {
+            let kept = original.with_file_name(format!("{KEPT}-{}", clock::now().wall.0));
+            fs::rename(&original, &kept)?;
+            tracing::warn!(
+                "{} has the metadata log from before an interrupted move, and differs from {}. Delete it if the \
+                 cluster has all its topics",
+                kept.display(),
+                target.display()
+            );
+        }
+    }
+    if fs::exists(&target) {
+        find(|dir| dir.with_file_name(COPY)).try_for_each(|(_, leftover)| fs::remove_dir_all(&leftover))?;
+    }
+    Ok(())
+}
+
+/// Whether `copy` has each file of `original`, as read from the disk.
+fn has_same_files(original: &Path, copy: &Path) -> io::Result<bool> {
+    let (mut expected, mut found) = (vec![0; COMPARED_BYTES], vec![0; COMPARED_BYTES]);
+    for entry in fs::read_dir(original)? {
+        let path = copy.join(&entry.name);
+        if !fs::exists(&path) || fs::len(&path)? != entry.len {
+            return Ok(false);
+        }
+        let (first, second) =
+            (File::open(&original.join(&entry.name), OpenMode::Read)?, File::open(&path, OpenMode::Read)?);
+        second.forget_cached();
+        for position in (0..entry.len).step_by(COMPARED_BYTES) {
+            let lengths = (first.read_at(&mut expected, position)?, second.read_at(&mut found, position)?);
+            if expected[..lengths.0] != found[..lengths.1] {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
 }
 
 fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
