@@ -84,8 +84,8 @@ fn are_disks_isolated() -> bool {
 /// The ways an append can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendPath {
-    /// `IORING_OP_WRITEV` on the core's ring; with epoll, `pwritev(2)` on another thread.
-    Ring,
+    /// `pwritev(2)` on the disk's threads. Not on io_uring's workers: see [`crate::process::limits::is_limited_by_cgroup_v1`].
+    Worker,
     /// `pwritev(2)` on the shard's thread while the device is healthy.
     Plain,
 }
@@ -95,14 +95,14 @@ impl AppendPath {
     pub fn for_fs(kind: &FsKind) -> Self {
         match kind {
             FsKind::Ext4 | FsKind::Xfs | FsKind::Tmpfs => Self::Plain,
-            FsKind::Other(_) => Self::Ring,
+            FsKind::Other(_) => Self::Worker,
         }
     }
 
     /// For the log at start.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Ring => "asynchronous write",
+            Self::Worker => "asynchronous write",
             Self::Plain if are_disks_isolated() => "the threads of the disk",
             Self::Plain => "pwritev while the device is healthy, else asynchronous write",
         }
@@ -222,7 +222,7 @@ impl Device {
     /// The path for a write that begins at `now`.
     #[inline]
     pub(crate) fn path(&self, now: Instant) -> AppendPath {
-        if self.is_slow(now) { AppendPath::Ring } else { self.path }
+        if self.is_slow(now) { AppendPath::Worker } else { self.path }
     }
 
     #[inline]
@@ -244,7 +244,9 @@ impl Device {
     /// Whether a write of `len` bytes belongs on the disk's threads.
     #[inline]
     pub(super) fn needs_worker(&self, now: Instant, len: usize) -> bool {
-        self.is_isolated() || self.is_slow(now) || (len > WATCHED_WRITE_BYTES_MAX && self.is_watched(now))
+        self.is_isolated()
+            || self.path(now) == AppendPath::Worker
+            || (len > WATCHED_WRITE_BYTES_MAX && self.is_watched(now))
     }
 
     /// Whether a plain write that begins at `now` has to tell [`Self::plain_write_took`] if its thread waited.
@@ -302,7 +304,7 @@ mod tests {
         device.plain_write_took(start, slow, || Some(false));
         assert_eq!(device.path(slow), AppendPath::Plain, "it was preempted, not blocked");
         device.plain_write_took(start, slow, || Some(true));
-        assert_eq!(device.path(slow.plus_ms(199)), AppendPath::Ring);
+        assert_eq!(device.path(slow.plus_ms(199)), AppendPath::Worker);
         assert_eq!(device.path(slow.plus_ms(200)), AppendPath::Plain);
     }
 

@@ -4,6 +4,7 @@ use super::{ColdBytes, File, RWF_DONTCACHE};
 use crate::buffer::Buffer;
 use crate::errno;
 use crate::file::descriptor::Descriptor;
+use crate::process::limits;
 use crate::reactor::{Core, FileCall, Keep};
 use bytes::Bytes;
 use std::io;
@@ -83,7 +84,7 @@ impl File {
             let mut from_ring = None;
             // Only a read that leaves the core occupies one of the ring's workers.
             let permit = off_core.then(|| self.disk().ring_permit());
-            if !may_block && permit.as_ref().is_none_or(Option::is_some) {
+            if !may_block && !limits::is_limited_by_cgroup_v1() && permit.as_ref().is_none_or(Option::is_some) {
                 let read = FileCall::Read { room: buffer.spare().0, len: want as u32, position: pos, flags, off_core };
                 let (outcome, keep) = self.by_ring(core, read, Keep::Buffer(buffer)).await;
                 let Keep::Buffer(returned) = keep else { return Err(io::ErrorKind::Interrupted.into()) };

@@ -35,9 +35,9 @@ fn parts_are_written_one_behind_the_other_and_read_back() {
 }
 
 #[test]
-fn the_ring_and_the_plain_path_write_the_same() {
+fn the_worker_and_the_plain_path_write_the_same() {
     on_each_backend(async || {
-        for path in [AppendPath::Ring, AppendPath::Plain] {
+        for path in [AppendPath::Worker, AppendPath::Plain] {
             let (_dir, file) = new_file();
             let device = Device::with_path(path);
             let file = file.on_device(device);
@@ -62,7 +62,7 @@ fn a_write_is_tried_at_once_only_where_one_call_on_the_core_can_do_it() {
     assert!(errno::is_disk_full(&file.try_write_vectored(&parts, 0).unwrap().unwrap_err()));
     file.try_write_vectored(&parts, 0).unwrap().unwrap();
 
-    let file = file.on_device(Device::with_path(AppendPath::Ring));
+    let file = file.on_device(Device::with_path(AppendPath::Worker));
     assert!(file.try_write_vectored(&parts, 7).is_none());
     assert_eq!(std::fs::read(dir.path().join("f")).unwrap(), b"one two");
 }
@@ -72,13 +72,25 @@ fn where_the_kernel_can_make_no_worker_thread_the_same_is_done_plainly() {
     use crate::fault::{self, Op};
     on_each_backend(async || {
         let (dir, file) = new_file();
-        let file = file.on_device(Device::with_path(AppendPath::Ring));
-        fault::inject(dir.path(), Op::Ring, libc::ECANCELED, 3);
+        let file = file.on_device(Device::with_path(AppendPath::Worker));
+        fault::inject(dir.path(), Op::Ring, libc::ECANCELED, 2);
         file.write_vectored(vec![Bytes::from_static(b"one "), Bytes::from_static(b"two")], 0).await.unwrap();
         file.fdatasync().await.unwrap();
         let core = Core::with(Clone::clone);
         let read = file.read_by_ring(&core, Buffer::with_capacity(10), 2, 10, false, false).await.unwrap();
         assert_eq!(&read.freeze()[..], b"e two");
+    });
+}
+
+#[test]
+fn no_append_goes_to_the_rings_workers() {
+    use crate::fault::{self, Op};
+    on_each_backend(async || {
+        let (dir, file) = new_file();
+        let file = file.on_device(Device::with_path(AppendPath::Worker));
+        fault::inject(dir.path(), Op::Ring, libc::EIO, 1);
+        file.write_vectored(vec![Bytes::from_static(b"one")], 0).await.unwrap();
+        assert_eq!(std::fs::read(dir.path().join("f")).unwrap(), b"one");
     });
 }
 

@@ -2,7 +2,6 @@
 
 use super::File;
 use super::append::SLOW_WRITE;
-use crate::AppendPath;
 use crate::clock;
 use crate::errno;
 use crate::file::descriptor::Descriptor;
@@ -50,7 +49,7 @@ impl File {
             return None;
         }
         let (begun, len) = (clock::mono(), parts.iter().map(|part| part.len()).sum::<usize>());
-        if self.0.device.path(begun) == AppendPath::Ring || self.0.device.needs_worker(begun, len) {
+        if self.0.device.needs_worker(begun, len) {
             return None;
         }
         #[cfg(any(test, feature = "test-support"))]
@@ -67,7 +66,7 @@ impl File {
         }
     }
 
-    /// Writes all of `parts` at `pos`, one behind the other, on the path chosen for the device ([`AppendPath`]).
+    /// Writes all of `parts` at `pos`, one behind the other, on the path chosen for the device ([`AppendPath`](crate::AppendPath)).
     /// Short writes, EINTR and EAGAIN are continued.
     ///
     /// # Errors
@@ -88,22 +87,10 @@ impl File {
         while !parts.is_empty() {
             let begun = clock::mono();
             let len = parts.iter().map(Bytes::len).sum();
-            let result = match Core::try_with(Clone::clone) {
-                Some(_) if self.0.device.needs_worker(begun, len) => self.write_on_worker(parts.clone(), pos).await,
-                Some(core) if self.0.device.path(begun) == AppendPath::Ring => {
-                    let vectors = SendParts::new(parts);
-                    let iovecs = vectors.iovecs();
-                    let count = iovecs.len() as u32;
-                    let write = FileCall::Write { vectors: iovecs.as_ptr(), count, position: pos, off_core: false };
-                    let (result, keep) = self.by_ring(&core, write, Keep::Parts(vectors)).await;
-                    let Keep::Parts(vectors) = keep else { return Err(io::ErrorKind::Interrupted.into()) };
-                    parts = vectors.rest(0);
-                    match errno::of(result) {
-                        Err(e) if errno::is_without_worker(&e) => self.plain_write(&io_slices(&parts), pos),
-                        result => result,
-                    }
-                }
-                _ => self.timed_write(&io_slices(&parts), pos, begun),
+            let result = if Core::try_with(|_| ()).is_some() && self.0.device.needs_worker(begun, len) {
+                self.write_on_worker(parts.clone(), pos).await
+            } else {
+                self.timed_write(&io_slices(&parts), pos, begun)
             };
             let done = match result {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),

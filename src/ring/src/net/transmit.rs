@@ -6,6 +6,7 @@ use crate::clock;
 use crate::cold::ahead;
 use crate::errno;
 use crate::file::{ColdBytes, File};
+use crate::process::limits;
 use crate::reactor::{Core, FileCall, Keep, Op, Owner, Request, SocketCall};
 use crate::runtime::yield_now;
 use bytes::Bytes;
@@ -134,7 +135,9 @@ impl Stream {
         let path = if self.simulated().is_some() { FetchPath::ReadSend } else { path };
         match path.resolve(len) {
             FetchPath::Sendfile => self.send_file_pages(file, position, len).await,
-            FetchPath::Splice if !file.device().is_isolated() => self.splice(file, position, len).await,
+            FetchPath::Splice if !file.device().is_isolated() && !limits::is_limited_by_cgroup_v1() => {
+                self.splice(file, position, len).await
+            }
             FetchPath::Splice | FetchPath::ReadSend | FetchPath::Auto => self.read_and_send(file, position, len).await,
         }
     }

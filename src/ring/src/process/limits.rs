@@ -87,6 +87,15 @@ pub(crate) fn free_memory_bytes() -> u64 {
     bytes
 }
 
+/// Whether version 1 of cgroups limits the memory. All of it can then be dirty, and whoever needs a page has to wait for
+/// write-back. The kernel does not let io_uring's workers wait (`reclaim_throttle`), and kills the process instead.
+pub(crate) fn is_limited_by_cgroup_v1() -> bool {
+    static FOUND: OnceLock<bool> = OnceLock::new();
+    let has_memory = |line: &str| line.split(':').nth(1).is_some_and(|names| names.split(',').any(|it| it == "memory"));
+    let read = || std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default().lines().any(has_memory);
+    Quotas::get().memory_bytes.is_some() && *FOUND.get_or_init(read)
+}
+
 /// One part of [`memory_bytes`] divided by `parts`.
 pub fn part_of_memory(parts: usize) -> usize {
     usize::try_from(memory_bytes()).unwrap_or(usize::MAX) / parts
