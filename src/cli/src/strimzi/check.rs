@@ -1,7 +1,9 @@
 //! All that would not work if a cluster of Strimzi ran corelog, from its resources or a pod's `server.config`.
 
 use super::{DEFAULTS, METRICS_REPORTER, Map, resource};
-use corelog_config::{Given, Outside, STANDARD_AUTHORIZER, SecuritySettings, properties};
+use corelog_config::{
+    Given, LiveSettings, Outside, ReplicaSelector, STANDARD_AUTHORIZER, SecuritySettings, properties,
+};
 use corelog_remote_storage::StorageConfig;
 use corelog_security::jaas::JavaOptions;
 use corelog_security::{sasl, tls};
@@ -100,7 +102,17 @@ pub(super) fn check_pod(mut pod: Pod, findings: &mut Findings) {
     }
     let overrides = keys.into_iter().collect();
     match (Given { file: Some(("server.config".into(), Vec::new())), overrides }).config(&Outside::NOTHING) {
-        Ok(config) => findings.notes.extend(config.warnings),
+        Ok(config) => {
+            if let ReplicaSelector::Unsupported(class) =
+                LiveSettings::new(&config, &Map::new(), &Map::new()).replication.selector
+            {
+                findings.problems.push(format!(
+                    "The replica selector {class} is a Java class. Use Kafka's RackAwareReplicaSelector, or remove \
+                     replica.selector.class, so that consumers fetch from the leader"
+                ));
+            }
+            findings.notes.extend(config.warnings);
+        }
         Err(error) => findings.problems.extend(error.sentences),
     }
 }
@@ -145,15 +157,15 @@ fn check_providers(keys: &mut Map, findings: &mut Findings) {
     }
 }
 
-/// The certificates are the operator's. A user chooses only what may be negotiated.
+/// The stores exist only in the pod.
 fn check_tls(keys: &Map, findings: &mut Findings) {
     for (key, value) in keys.iter().filter(|(_, value)| !value.contains("${")) {
         let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
         let name = of_listener.map_or(&**key, |(_, name)| name);
-        if ["ssl.cipher.suites", "ssl.enabled.protocols", "ssl.protocol"].contains(&name) {
-            let error = tls::client_config(&SecuritySettings::of_properties([(&name.to_owned(), value)])).err();
+        if name.starts_with("ssl.") {
+            let errors = tls::unsupported(&SecuritySettings::of_properties([(&name.to_owned(), value)]));
             let place = of_listener.map_or_else(String::new, |(listener, _)| format!("Listener {listener}: "));
-            findings.problems.extend(error.map(|error| format!("{place}{error}")));
+            findings.problems.extend(errors.iter().map(|error| format!("{place}{error}")));
         }
     }
 }

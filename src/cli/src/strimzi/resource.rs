@@ -4,6 +4,7 @@ use super::check::{self, AUTHORIZER_KEY, CRUISE_CONTROL, Findings, Pod, QUOTA_PL
 use super::{LogLevels, METRICS_REPORTER, Map};
 use corelog_config::STANDARD_AUTHORIZER;
 use corelog_log_dirs::features::Features;
+use corelog_security::jaas::JAVA_OPTION_VARIABLES;
 use serde_json::Value;
 
 pub(super) const OLD_RELEASE: &str =
@@ -73,9 +74,10 @@ fn check_pool(spec: &Value, pool: &Value, findings: &mut Findings) {
     };
     let variables = pairs("/template/kafkaContainer/env");
     let properties = pairs("/jvmOptions/javaSystemProperties").into_iter().map(|(name, it)| format!("-D{name}={it}"));
-    let java_options = Vec::from_iter(variables.get("KAFKA_OPTS").cloned().into_iter().chain(properties)).join(" ");
-    if java_options.contains("-javaagent:") {
-        findings.problems.push("KAFKA_OPTS names a Java agent, which corelog cannot load. Remove it".into());
+    let given = || JAVA_OPTION_VARIABLES.into_iter().filter_map(|name| Some((name, variables.get(name)?)));
+    let java_options = Vec::from_iter(given().map(|(_, options)| options.clone()).chain(properties)).join(" ");
+    for (name, _) in given().filter(|(_, options)| options.contains("-javaagent:")) {
+        findings.problems.push(format!("{name} names a Java agent, which corelog cannot load. Remove it"));
     }
     check::check_pod(Pod { keys: keys(spec), variables, java_options }, findings);
 }

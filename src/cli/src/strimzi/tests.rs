@@ -154,6 +154,34 @@ fn a_listeners_own_protocols_and_a_policy_by_reference_are_named() {
 }
 
 #[test]
+fn only_a_replica_selector_of_ones_own_is_a_problem() {
+    let with = |class| kafka(json!({"config": {"replica.selector.class": class}}));
+    assert_problems(&with("a.Selector"), &["a.Selector"]);
+    assert_problems(&with("org.apache.kafka.common.replica.RackAwareReplicaSelector"), &[]);
+}
+
+#[test]
+fn a_listeners_store_type_and_mapping_rules_are_checked_without_its_stores() {
+    let config = json!({
+        "ssl.client.auth": "required",
+        "ssl.truststore.location": "/mnt/only-in-the-pod",
+        "ssl.truststore.type": "BCFKS",
+        "ssl.principal.mapping.rules": "RULE:(/x/",
+    });
+    let listener =
+        json!({"name": "m", "port": 9094, "tls": true, "authentication": {"type": "custom", "listenerConfig": config}});
+    assert_problems(&kafka(json!({"listeners": [listener]})), &["ssl.truststore.type", "ssl.principal.mapping.rules"]);
+}
+
+#[test]
+fn a_java_agent_is_found_in_each_variable_of_the_jvm() {
+    for name in ["KAFKA_OPTS", "JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"] {
+        let template = json!({"kafkaContainer": {"env": [{"name": name, "value": "-javaagent:/a.jar"}]}});
+        assert_problems(&kafka(json!({"template": template})), &[name]);
+    }
+}
+
+#[test]
 fn other_input_is_an_error_and_not_a_pass() {
     for input in
         ["", "{", "{}", r#"{"kind": "List", "items": []}"#, r#"{"kind": "Kafka"}"#, "kind: Kafka\nlisteners:\n"]

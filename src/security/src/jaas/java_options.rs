@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use zeroize::Zeroizing;
 
 /// In the order in which the JVM sees them: the last value of a property wins.
-const VARIABLES: [&str; 4] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS"];
+pub const JAVA_OPTION_VARIABLES: [&str; 4] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS"];
 
 static OF_SERVICE: OnceLock<JavaOptions> = OnceLock::new();
 
@@ -26,7 +26,8 @@ impl JavaOptions {
 
     /// Those of a process with these variables.
     pub fn of_variables(variable: &dyn Fn(&str) -> Option<String>) -> Self {
-        let mut options = Self::parse(&VARIABLES.into_iter().filter_map(variable).collect::<Vec<_>>().join(" "));
+        let mut options =
+            Self::parse(&JAVA_OPTION_VARIABLES.into_iter().filter_map(variable).collect::<Vec<_>>().join(" "));
         for (property, name) in [("user.home", "HOME"), ("user.name", "USER"), ("user.dir", "PWD")] {
             if let Some(value) = variable(name) {
                 options.0.entry(property.into()).or_insert(value.into());

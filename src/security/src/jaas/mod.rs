@@ -5,7 +5,7 @@ mod java_options;
 mod tests;
 mod tokenizer;
 
-pub use java_options::JavaOptions;
+pub use java_options::{JAVA_OPTION_VARIABLES, JavaOptions};
 
 use corelog_base::file_text;
 use corelog_config::SecuritySettings;

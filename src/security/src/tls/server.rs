@@ -32,6 +32,28 @@ pub struct ServerTls {
     pub warnings: Vec<String>,
 }
 
+/// Why a listener would refuse these settings, as far as that is known without its stores.
+pub fn unsupported(settings: &SecuritySettings) -> Vec<String> {
+    let types = ["ssl.keystore.type", "ssl.truststore.type"].map(|key| stores::check_type(settings, key).err());
+    let others = [Suites::of(settings).err(), mapping_rules(settings).err(), requires_certificate(settings).err()];
+    types.into_iter().chain(others).flatten().collect()
+}
+
+fn mapping_rules(settings: &SecuritySettings) -> Result<PrincipalRules, String> {
+    PrincipalRules::parse(settings.text(MAPPING_RULES).unwrap_or_default())
+        .map_err(|e| settings.invalid(MAPPING_RULES, e))
+}
+
+/// `None` if clients are not asked for one.
+fn requires_certificate(settings: &SecuritySettings) -> Result<Option<bool>, String> {
+    match settings.text(CLIENT_AUTH).map(str::to_ascii_lowercase).as_deref() {
+        None | Some("none") => Ok(None),
+        Some("requested") => Ok(Some(false)),
+        Some("required") => Ok(Some(true)),
+        Some(_) => Err(settings.invalid(CLIENT_AUTH, "it must be one of required, requested, none")),
+    }
+}
+
 impl ServerTls {
     /// Reads the stores. The error names the key that is wrong.
     pub(crate) fn load(settings: &SecuritySettings) -> Result<Self, String> {
@@ -40,8 +62,7 @@ impl ServerTls {
 
     pub(crate) fn load_with(settings: &SecuritySettings, suites: Suites) -> Result<Self, String> {
         let Suites { provider, versions, mut warnings } = suites;
-        let rules = PrincipalRules::parse(settings.text(MAPPING_RULES).unwrap_or_default());
-        let rules = rules.map_err(|e| settings.invalid(MAPPING_RULES, e))?;
+        let rules = mapping_rules(settings)?;
         // AWS-LC seeds itself from CPU jitter on first use, which would hold the core of the first handshake.
         provider.secure_random.fill(&mut [0]).map_err(|_| "TLS has no source of random numbers".to_owned())?;
         let keys = Keys::load(settings, &provider)?;
@@ -49,12 +70,7 @@ impl ServerTls {
             return Err(format!("TLS needs a certificate: set {KEY_STORE}, or {INLINE_KEY} and its chain"));
         }
         let chains = keys.0.iter().map(|key| infos(&key.cert)).collect::<Result<_, _>>()?;
-        let is_required = match settings.text(CLIENT_AUTH).map(str::to_ascii_lowercase).as_deref() {
-            None | Some("none") => None,
-            Some("requested") => Some(false),
-            Some("required") => Some(true),
-            Some(_) => return Err(settings.invalid(CLIENT_AUTH, "it must be one of required, requested, none")),
-        };
+        let is_required = requires_certificate(settings)?;
         let builder = ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(&versions);
         let builder = builder.map_err(|e| e.to_string())?;
         let (builder, trusted) = match is_required {

@@ -91,7 +91,7 @@ pub fn fingerprint(settings: &SecuritySettings) -> Vec<u8> {
     files.flat_map(|bytes| digest(&SHA256, &bytes).as_ref().to_vec()).collect()
 }
 
-fn check_type(settings: &SecuritySettings, key: &str) -> Result<(), String> {
+pub(super) fn check_type(settings: &SecuritySettings, key: &str) -> Result<(), String> {
     match settings.text(key).map(str::to_ascii_uppercase).as_deref() {
         None | Some("JKS" | "PKCS12" | "PEM") => Ok(()),
         Some(_) => {
