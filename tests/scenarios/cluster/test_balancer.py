@@ -348,5 +348,7 @@ def test_the_status_after_a_drain_names_a_dead_broker(make_cluster: Callable[...
     cluster = make_cluster(*[CORELOG] * 3, controllers=[CORELOG], **SETTINGS).start()
     cluster.create_topic("t", [[1, 2]])
     tool(cluster, "node drain 3")
+    doctor = lambda: ours("doctor", "--config", cluster[1].file, script=False, timeout=90).out
+    wait_for(lambda: "Broker 3 is drained" in doctor(), "the note of the drain")
     cluster[2].stop()
     wait_for(lambda: "Broker 2 is down" in tool(cluster, "balancer status").out, "the obstacle")

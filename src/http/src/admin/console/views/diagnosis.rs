@@ -10,6 +10,7 @@ use crate::admin::console::partitions::{Detail, Survey};
 use crate::admin::health;
 use corelog_base::BrokerId;
 use corelog_base::local::join_all;
+use corelog_cluster::balancer::markers::Markers;
 use corelog_cluster::peer::before;
 use corelog_metadata::PartitionRegistration;
 use corelog_ring::clock;
@@ -50,6 +51,7 @@ pub(super) async fn diagnose(caller: &Caller<'_>, timeout: Duration) -> Diagnosi
         let (mut nodes, (_, health)) =
             zip(nodes::examine_all(caller, deadline), health::report(&caller.console.admin)).await;
         let mut found = Vec::from_iter(of_quorum(caller, &health).into_iter().chain(findings::of_cluster(&health)));
+        found.extend(of_drains(caller));
         if nodes.iter().any(|it| it.state == State::Unknown && it.findings.is_empty()) {
             let message = "A controller cannot ask the brokers for their state, disks and groups.";
             found.push(Finding::new(Severity::Note, "not_checked", message, "Ask a broker."));
@@ -80,6 +82,19 @@ fn of_quorum(caller: &Caller<'_>, health: &Value) -> Option<Finding> {
     (is_in_cluster && health["active_controller"].is_null()).then(|| {
         let message = format!("Node {} knows no active controller, so no leader can be elected.", caller.node_id());
         Finding::new(Severity::Critical, "no_controller", message, "Start a majority of the controllers.")
+    })
+}
+
+/// A drain outlasts the command that began it, so an abandoned one would leave a broker empty for good.
+fn of_drains(caller: &Caller<'_>) -> impl Iterator<Item = Finding> {
+    let server = caller.bootstrap_server();
+    Markers::of_image(&caller.node.image()).drains().into_keys().map(move |id| {
+        let message = format!("Broker {id} is drained or draining, so it takes no replicas.");
+        let advice = format!(
+            "To keep it, run `corelog node drain {id} --cancel --bootstrap-server {server}`. Otherwise finish with \
+             `corelog node remove {id} --bootstrap-server {server}`."
+        );
+        Finding::new(Severity::Note, "drained", message, &advice)
     })
 }
 
