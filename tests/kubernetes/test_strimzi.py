@@ -116,10 +116,39 @@ def test_after_a_full_restart_a_leader_does_not_wait(namespace, strimzi_image, t
     cluster = Cluster(namespace, strimzi_image, tmp_path, ["broker,controller"] * 3, **{"corelog.dns.cache.ms": 0})
     cluster.tool("kafka-0", "topics", "--create", "--topic", "t", "--partitions", 6, "--replication-factor", 3)
     for pod in cluster.pods:
-        files = namespace.get("configmap", pod)["data"]
-        files["server.config"] += "corelog.dns.cache.ms=3600000\n"
-        namespace.apply(resource("ConfigMap", pod, data=files))
+        wait_long_after_the_next_start(cluster, pod)
     namespace.kubectl("delete", "pod", *cluster.pods)
     namespace.apply(*map(cluster.pod, cluster.pods))
     probe = lambda pod: namespace.execute(pod, "/opt/kafka/kafka_readiness.sh", check=False).code
     eventually(lambda: 0 in map(probe, cluster.pods), "a ready pod", 120, pause=1)
+
+
+def wait_long_after_the_next_start(cluster, pod):
+    files = cluster.namespace.get("configmap", pod)["data"]
+    files["server.config"] += "corelog.dns.cache.ms=3600000\n"
+    cluster.namespace.apply(resource("ConfigMap", pod, data=files))
+    return files
+
+
+@pytest.mark.long
+def test_the_only_broker_does_not_wait_beside_a_separate_controller(namespace, strimzi_image, tmp_path):
+    cluster = Cluster(namespace, strimzi_image, tmp_path, ["controller", "broker"], **{"corelog.dns.cache.ms": 0})
+    wait_long_after_the_next_start(cluster, "kafka-1")
+    cluster.replace("kafka-1")
+    namespace.wait_until_ready("kafka-1")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_outside", [False, True])
+def test_a_new_partition_ends_the_wait_only_for_clients_from_outside(namespace, strimzi_image, tmp_path, is_outside):
+    cluster = Cluster(namespace, strimzi_image, tmp_path, ["broker,controller", "broker"], **{"corelog.dns.cache.ms": 0})
+    files = wait_long_after_the_next_start(cluster, "kafka-1")
+    if is_outside:
+        files["server.config"] = files["server.config"].replace("PLAIN-9092://kafka-1.brokers", "PLAIN-9092://outside")
+        namespace.apply(resource("ConfigMap", "kafka-1", data=files))
+    cluster.replace("kafka-1")
+    probe = lambda: namespace.execute("kafka-1", "/opt/kafka/kafka_readiness.sh", check=False)
+    eventually(lambda: "when DNS caches have expired" in (it := probe()).out + it.err, "the wait", 120, pause=1)
+    cluster.tool("kafka-0", "topics", "--create", "--topic", "t", "--replica-assignment", "1:0")
+    eventually(lambda: "t-0" in namespace.execute("kafka-1", "ls", "/var/lib/kafka/data/kafka-log1").out, "the partition", pause=1)
+    assert (probe().code == 0) == is_outside

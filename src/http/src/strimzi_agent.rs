@@ -2,8 +2,9 @@
 
 use crate::admin::bind;
 use crate::http_server::{self, Connection, Handler, Limits, Request, Response, status_response};
-use corelog_base::Instant;
-use corelog_config::{AdminListener, SecuritySettings};
+use corelog_base::{Instant, LeaderEpoch};
+use corelog_config::{AdminListener, Listeners, SecuritySettings};
+use corelog_metadata::PartitionRegistration;
 use corelog_ring::net::{self, Stream};
 use corelog_ring::runtime;
 use corelog_security::transport::{TlsStream, Transport};
@@ -100,7 +101,7 @@ impl Agent {
             });
         }
         let now = self.node.now().mono;
-        if now < self.ready_at.get() && (self.is_only_node() || self.leads_for_others()) {
+        if now < self.ready_at.get() && self.is_needed_by_clients() {
             self.ready_at.set(now);
         }
         if now < self.ready_at.get() {
@@ -112,18 +113,25 @@ impl Agent {
         text(StatusCode::OK, "ready")
     }
 
-    /// During the delay a broker gets such a partition only if its other replicas were down too. Clients then need it.
-    fn leads_for_others(&self) -> bool {
-        let (image, id) = (self.node.image(), self.node.shared().identity.node_id);
-        image.partitions().any(|(_, partition)| partition.leader == id && partition.replicas.len() > 1)
+    /// Whether clients would wait for this broker, because Strimzi's services leave out a pod that is not ready.
+    fn is_needed_by_clients(&self) -> bool {
+        if self.node.is_controller() {
+            return false;
+        }
+        let (image, shared) = (self.node.image(), self.node.shared());
+        let has_own_service = has_own_service(&shared.config.listeners);
+        // It leads an older, replicated partition only if the other replicas were down too, and so are not ready either.
+        let is_needed =
+            |it: &PartitionRegistration| has_own_service || (it.replicas.len() > 1 && it.leader_epoch > LeaderEpoch(0));
+        image.brokers().count() == 1
+            || image.partitions().any(|(_, it)| it.leader == shared.identity.node_id && is_needed(it))
     }
+}
 
-    /// No other node stops after this one, so a delay would only lengthen the outage.
-    fn is_only_node(&self) -> bool {
-        let config = &self.node.shared().config;
-        let is_only_voter = config.role.has_controller() && config.settings.list("controller.quorum.voters").len() == 1;
-        is_only_voter && !self.node.is_controller() && self.node.image().brokers().count() == 1
-    }
+/// Whether some clients reach the broker through a service, as those from outside do, and not under its pod's name.
+fn has_own_service(listeners: &Listeners) -> bool {
+    let of_pod = listeners.advertised.iter().find(|it| it.name == listeners.inter_broker);
+    of_pod.is_some_and(|of_pod| listeners.advertised.iter().any(|it| !it.host.starts_with(&of_pod.host)))
 }
 
 fn text(status: StatusCode, line: &str) -> Response {

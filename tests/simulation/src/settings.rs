@@ -47,6 +47,7 @@ const CLUSTER_SETTINGS: &[(&str, &[&str])] = &[
     ("broker.session.timeout.ms", &["1500"]),
     ("corelog.balancer.interval.ms", &["100", "300"]),
     ("corelog.balancer.heal.after.ms", &["0", "600", "2000"]),
+    ("corelog.dns.cache.ms", &["0", "0", "3000"]),
     ("corelog.log.dir.stall.timeout.ms", &["2000"]),
     ("leader.imbalance.check.interval.seconds", &["2", "300", "300"]),
     ("controller.quorum.election.timeout.ms", &["200", "500"]),
