@@ -10,8 +10,11 @@ pytestmark = [pytest.mark.kubernetes, pytest.mark.timeout(1200)]
 def test_without_values_one_node_serves_and_its_data_outlasts_the_release(namespace, release):
     assert release.follow("install").out.endswith("hello\n")
     cluster_id = release.cluster_id()
+    # Only an API server compiles the policy's expressions.
+    release.shell("helm template other ./chart -f chart/production.yaml -s templates/scale-down.yaml | kubectl apply --dry-run=server -f -")
     release.follow("uninstall")
-    release.shell("helm install corelog ./chart --wait")
+    release.shell("helm install corelog ./chart --wait --set-json 'config={\"ssl.key.password\": \"$(ROLE) $$\"}'")
+    assert "password=$(ROLE) $$\n" in namespace.execute("corelog-0", "cat", "/mnt/shared/config/server.properties").out
     assert (release.cluster_id(), release.records("orders", 1)) == (cluster_id, ["hello"])
 
     release.lose_volumes("corelog-0")
@@ -28,6 +31,14 @@ def test_deleting_the_data_allows_a_new_cluster(release):
     release.follow("delete")
     release.follow("install")
     assert release.cluster_id() != cluster_id
+
+
+@pytest.mark.long
+def test_a_volume_without_its_identity_is_not_taken_for_a_lost_one(namespace, release):
+    release.follow("install")
+    namespace.execute("corelog-0", "rm", "/var/lib/kafka/data/meta.properties")
+    release.replace("corelog-0")
+    release.wait_for_log("corelog-0", "The volume has logs, but its meta.properties is missing")
 
 
 @pytest.mark.long
@@ -83,10 +94,34 @@ def test_a_cluster_outlives_its_config_map_and_serves_beside_a_pod_that_is_down(
     release.lose_volumes("corelog-1")
     release.wait_for_log("corelog-1", "Kafka Server started")
     assert "A pod is not ready" in release.set({"pods.annotations": {"roll": "1"}}).follow("change", check=False).err
+    assert "A pod is not ready" in release.apply_template(check=False).err
+    release.shell("helm template corelog ./chart -f values.yaml --set upgradeWhileUnready=true | kubectl apply --dry-run=server -f -")
 
     release.replace("corelog-1", "corelog-2", "corelog-3")
     endpoints = lambda: namespace.get("endpointslices", "--selector", "kubernetes.io/service-name=corelog-bootstrap")["items"][0]["endpoints"]
     eventually(lambda: [it["conditions"]["ready"] for it in endpoints()] == [True] * 4, "all brokers are in the service", 120, pause=1)
+
+
+@pytest.mark.long
+def test_a_roll_is_corrected_at_its_first_pod_and_not_interrupted_later(namespace, release):
+    upgrade = lambda **options: release.shell("helm upgrade corelog ./chart -f values.yaml", **options)
+    status = lambda: namespace.get("statefulset", "corelog")["status"]
+    release.set({"brokers.count": 3, "dnsDelaySeconds": 30}).install()
+    release.set({"config": {"num.partitions": "many"}})
+    upgrade()
+    release.wait_for_log("corelog-2", "num.partitions")
+    namespace.execute("corelog-0", "bash", "-c", "kill 1")
+    container = lambda: namespace.get("pod", "corelog-0")["status"]["containerStatuses"][0]
+    eventually(lambda: (it := container())["restartCount"] == 1 and it["ready"], "a restart with the old properties", 180, pause=1)
+    eventually(lambda: status().get("readyReplicas") == 2, "two ready pods", 120, pause=1)
+    release.set({"config": {"num.partitions": 2}})
+    upgrade()
+    eventually(lambda: status().get("updatedReplicas") == 2 and status()["readyReplicas"] == 2, "the roll's second pod", 300, pause=1)
+    before = release.pods()
+    release.set({"config": {"num.partitions": 3}})
+    assert "A pod is not ready" in upgrade(check=False).err
+    assert "A pod is not ready" in namespace.kubectl("rollout", "restart", "statefulset/corelog", check=False).err
+    assert release.pods() == before
 
 
 @pytest.mark.long
@@ -100,7 +135,7 @@ def test_one_node_gets_more_brokers_but_no_more_controllers(namespace, release):
         release.wait_for_log(pod, "The controllers cannot change")
     assert release.records("orders", 1) == ["hello"]
 
-    release.set({"controllers.count": 1, "dnsDelaySeconds": 0}).apply_template()
+    release.set({"controllers.count": 1, "dnsDelaySeconds": 0, "upgradeWhileUnready": True}).apply_template()
     release.replace("corelog-1", "corelog-2")
     release.shell("kubectl rollout status statefulset/corelog")
     assert (release.brokers(), release.records("orders", 1)) == ({0, 1, 2}, ["hello"])
@@ -113,9 +148,12 @@ def test_brokers_are_removed_only_after_a_drain(namespace, release):
     release.tool("topics", "--create", "--topic", "orders", "--partitions", "10")
     load = namespace.load("corelog-bootstrap:9092", "orders")
     assert "must be drained" in namespace.kubectl("scale", "statefulset/corelog", "--replicas=4", check=False).err
-    assert "Raise brokers.count" in namespace.kubectl("scale", "statefulset/corelog", "--replicas=6", check=False).err
+    assert "change brokers.count" in namespace.kubectl("scale", "statefulset/corelog", "--replicas=6", check=False).err
     assert "must be drained" in release.set({"brokers.count": 3}).apply_template(check=False).err
     assert len(release.pods()) == 5
+    budget = lambda: namespace.get("poddisruptionbudget", "corelog")
+    eventually(lambda: (it := budget())["status"]["observedGeneration"] == it["metadata"]["generation"], "the budget's status")
+    assert budget()["status"]["desiredHealthy"] == 4
 
     release.tool("topics", "--create", "--topic", "wide", "--replication-factor", "4")
     assert "cannot do with 3 brokers" in release.follow("shrink", check=False).err
@@ -128,4 +166,5 @@ def test_brokers_are_removed_only_after_a_drain(namespace, release):
     # A stopped cluster cannot be drained, and so cannot shrink.
     release.set({"brokers.count": 4}).apply_template()
     namespace.kubectl("scale", "statefulset/corelog", "--replicas=0")
+    assert "Scale only to 0 and back" in namespace.kubectl("scale", "statefulset/corelog", "--replicas=1", check=False).err
     assert "must be drained" in release.set({"brokers.count": 3}).apply_template(check=False).err

@@ -60,10 +60,11 @@ def test_rendering_is_repeatable_and_more_brokers_restart_no_pod():
 
 def test_config_and_switches_reach_the_right_nodes():
     config = {"log.retention.bytes": 10_000_000_000, "auto.create.topics.enable": False, "ssl.principal.mapping.rules": r"RULE:^\w$/x/"}
-    files = objects(*EVERYTHING, "--set-json", f"config={json.dumps(config)}")["ConfigMap", "corelog-scripts"]["data"]
-    broker, controller = (set(files[f"{role}.properties"].splitlines()) for role in ("broker", "controller"))
+    found = objects(*EVERYTHING, "--set-json", f"config={json.dumps(config)}")
+    variables = lambda name: found["StatefulSet", name]["spec"]["template"]["spec"]["containers"][0]["env"]
+    broker, controller = (set(it["value"].splitlines()) for name in ("corelog", "corelog-controller") for it in variables(name) if it["name"] == "PROPERTIES")
     assert broker & controller >= {"log.retention.bytes=10000000000", "auto.create.topics.enable=false",
-                                   r"ssl.principal.mapping.rules=RULE:^\\w$/x/", "corelog.remote.url=s3://bucket/prefix"}
+                                   r"ssl.principal.mapping.rules=RULE:^\\w$$/x/", "corelog.remote.url=s3://bucket/prefix"}
     assert broker - controller >= {"corelog.console.enable=true", "corelog.registry.listener=:8081", "corelog.mqtt.listener=mqtts://:8883"}
 
 

@@ -54,17 +54,6 @@ metadata:
     app.kubernetes.io/name: corelog
     app.kubernetes.io/instance: corelog
 data:
-  broker.properties: |
-    controller.listener.names=CONTROLLER
-    corelog.admin.listener=:9644
-    corelog.balancer.mode=off
-    corelog.standalone=false
-    default.replication.factor=3
-    initial.broker.registration.timeout.ms=1800000
-    inter.broker.listener.name=INTERNAL
-    listener.security.protocol.map=CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT
-    log.dirs=/var/lib/kafka/data
-    min.insync.replicas=2
   common.sh: |
     # What the scripts share. The pod's variables are their arguments.
     set -euo pipefail
@@ -176,7 +165,7 @@ data:
       [ "$ROLE" != broker ] || { listen CLIENT 9092; listen INTERNAL 9094; }
       [[ $roles != *controller ]] || listen CONTROLLER 9093
       [ -z "${EXTERNAL_HOST:-}" ] || listen EXTERNAL 9095 "${EXTERNAL_HOST//'{id}'/$id}:$((EXTERNAL_PORT + EXTERNAL_PORT_STEP * id))"
-      cat $scripts/"$ROLE".properties
+      printf '%s\n' "$PROPERTIES"
       printf '%s\n' "node.id=$node" "process.roles=$roles" "controller.quorum.voters=${voters#,}" \
         "listeners=${listeners#,}" "advertised.listeners=${advertised#,}"
       [ -z "${rack:-}" ] || echo "broker.rack=$rack"
@@ -277,6 +266,8 @@ data:
       local volume_id recorded
       is_new_node= has_formatted=
       volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
+      [ -n "$volume_id" ] || ! compgen -G '/var/lib/kafka/data/*/*.log' >/dev/null ||
+        fail "The volume has logs, but its meta.properties is missing or names no cluster. Restore that file, or replace the volume."
       while true; do
         if ! read_record; then
           [[ $status != 409* ]] || continue # another pod was first
@@ -389,8 +380,6 @@ spec:
       labels:
         app.kubernetes.io/name: corelog
         app.kubernetes.io/instance: corelog
-      annotations:
-        corelog/properties-checksum: "5ff1a0039c487767a330cad2393f65131dd706580a3055188d2b9483e94c13be"
     spec:
       # A stop moves the leaders and flushes the logs.
       terminationGracePeriodSeconds: 300
@@ -445,6 +434,19 @@ spec:
             - {name: CLUSTER_NAME, value: corelog}
             - {name: SECURITY_PROTOCOL, value: PLAINTEXT}
             - {name: ROLE, value: broker}
+            # In the pod, so that a wrong key reaches only the pods that a roll has replaced. Write $ as $$.
+            - name: PROPERTIES
+              value: |
+                controller.listener.names=CONTROLLER
+                corelog.admin.listener=:9644
+                corelog.balancer.mode=off
+                corelog.standalone=false
+                default.replication.factor=3
+                initial.broker.registration.timeout.ms=1800000
+                inter.broker.listener.name=INTERNAL
+                listener.security.protocol.map=CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT
+                log.dirs=/var/lib/kafka/data
+                min.insync.replicas=2
             # The voters are static: these two cannot change.
             - {name: CONTROLLERS, value: "3"}
             - {name: CONTROLLER_PODS, value: corelog}

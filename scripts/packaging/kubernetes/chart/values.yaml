@@ -37,12 +37,13 @@ config: {}
 
 # How long clients may keep a pod's old address: 30 s in CoreDNS, 30 s in the JVM, and a margin.
 dnsDelaySeconds: 65
-# Whether helm upgrade may begin while a pod is not ready. The roll then stops a second pod.
+# Whether an upgrade may begin while a pod is not ready. The roll then stops a second pod.
 upgradeWhileUnready: false
 clusterDomain: cluster.local
 
 scaleDown:
-  # Whether an admission policy refuses to remove brokers that were not drained. It needs Kubernetes 1.30.
+  # Whether an admission policy refuses to remove brokers that were not drained, and to roll beside a pod that is down.
+  # It needs Kubernetes 1.30.
   guard: true
   # Only for helm template: the new brokers.count, once you have drained the others.
   drainedTo: 0

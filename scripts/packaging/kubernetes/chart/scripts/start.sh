@@ -27,7 +27,7 @@ write_properties() {
   [ "$ROLE" != broker ] || { listen CLIENT 9092; listen INTERNAL 9094; }
   [[ $roles != *controller ]] || listen CONTROLLER 9093
   [ -z "${EXTERNAL_HOST:-}" ] || listen EXTERNAL 9095 "${EXTERNAL_HOST//'{id}'/$id}:$((EXTERNAL_PORT + EXTERNAL_PORT_STEP * id))"
-  cat $scripts/"$ROLE".properties
+  printf '%s\n' "$PROPERTIES"
   printf '%s\n' "node.id=$node" "process.roles=$roles" "controller.quorum.voters=${voters#,}" \
     "listeners=${listeners#,}" "advertised.listeners=${advertised#,}"
   [ -z "${rack:-}" ] || echo "broker.rack=$rack"

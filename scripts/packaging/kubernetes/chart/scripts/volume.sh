@@ -62,6 +62,8 @@ prepare_volume() {
   local volume_id recorded
   is_new_node= has_formatted=
   volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
+  [ -n "$volume_id" ] || ! compgen -G '/var/lib/kafka/data/*/*.log' >/dev/null ||
+    fail "The volume has logs, but its meta.properties is missing or names no cluster. Restore that file, or replace the volume."
   while true; do
     if ! read_record; then
       [[ $status != 409* ]] || continue # another pod was first

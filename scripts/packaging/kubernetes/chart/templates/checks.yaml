@@ -15,12 +15,14 @@
     {{- fail (printf "The controllers cannot change: the cluster has %s, and these values ask for %s. Set controllers.count and controllers.separate to match." .controllers $wanted) }}
   {{- end }}
 {{- end }}
-{{- /* A StatefulSet replaces its pods from the last to the first, whatever the state of those before. */}}
+{{- /* A StatefulSet replaces its pods from the last to the first, whatever the state of those before.
+A new roll begins at the last pod again, so it may correct one that has got no further. */}}
 {{- range (include "corelog.sets" . | fromYaml).sets }}
   {{- with (lookup "apps/v1" "StatefulSet" $.Release.Namespace (print $.Release.Name .suffix)).status }}
     {{- $ready := int (default 0 .readyReplicas) }}
-    {{- if and (not $values.upgradeWhileUnready) (gt $ready 0) (lt $ready (int .replicas)) (eq (toString .currentRevision) (toString .updateRevision)) }}
-      {{- fail "A pod is not ready, and a roll would stop a second one. Repair it first, or add --set upgradeWhileUnready=true." }}
+    {{- $isAtFirstPod := and (ne (toString .currentRevision) (toString .updateRevision)) (eq (add1 $ready) (int .replicas)) (eq $ready (int (default 0 .currentReplicas))) }}
+    {{- if and (not $values.upgradeWhileUnready) (gt $ready 0) (lt $ready (int .replicas)) (not $isAtFirstPod) }}
+      {{- fail "A pod is not ready, and a roll would stop a second one. Wait for it or repair it, or add --set upgradeWhileUnready=true." }}
     {{- end }}
   {{- end }}
 {{- end }}

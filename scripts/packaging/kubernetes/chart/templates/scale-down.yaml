@@ -50,6 +50,11 @@ spec:
   variables:
     - {name: replicas, expression: "object.spec.?replicas.orValue(0)"}
     - {name: brokers, expression: "int(object.metadata.?annotations[?'corelog/brokers'].orValue('0'))"}
+    - {name: ready, expression: "int(oldObject.status.?readyReplicas.orValue(0))"}
+    - name: isAtFirstPod
+      expression: >-
+        oldObject.status.?currentRevision.orValue('') != oldObject.status.?updateRevision.orValue('') &&
+        variables.ready + 1 == oldObject.status.replicas && variables.ready == oldObject.status.?currentReplicas.orValue(0)
     - name: shrinks
       expression: >-
         (variables.replicas > 0 && variables.replicas < oldObject.spec.?replicas.orValue(0)) ||
@@ -57,8 +62,14 @@ spec:
   validations:
     - expression: "!variables.shrinks || object.metadata.?annotations[?'corelog/drained-to'].orValue('') == string(variables.replicas)"
       message: Brokers must be drained before they are removed. Use helm upgrade, or see docs/start/KUBERNETES.md#add-or-remove-brokers
-    - expression: "request.?subResource.orValue('') != 'scale' || variables.replicas <= {{ .Values.brokers.count }}"
-      message: The disruption budget would not cover further brokers. Raise brokers.count instead
+    - expression: "request.?subResource.orValue('') != 'scale' || variables.replicas in [0, {{ .Values.brokers.count }}]"
+      message: Scale only to 0 and back. For another number of brokers, change brokers.count
+    {{- /* The rule of checks.yaml, for those who apply a rendered chart. */}}
+    - expression: >-
+        request.?subResource.orValue('') == 'scale' || object.spec.template == oldObject.spec.template ||
+        'corelog/upgrade-while-unready' in object.metadata.?annotations.orValue({}) ||
+        variables.ready == 0 || variables.ready == oldObject.status.replicas || variables.isAtFirstPod
+      message: A pod is not ready, and a roll would stop a second one. Wait for it or repair it, or set upgradeWhileUnready
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -14,6 +14,9 @@ metadata:
     {{- if or $.Values.scaleDown.drainedTo (include "corelog.shrinks" $) }}
     corelog/drained-to: {{ quote .count }}
     {{- end }}
+    {{- if $.Values.upgradeWhileUnready }}
+    corelog/upgrade-while-unready: "true"
+    {{- end }}
   {{- end }}
 spec:
   serviceName: {{ $name }}
@@ -28,11 +31,10 @@ spec:
       labels:
         app.kubernetes.io/name: {{ $name }}
         app.kubernetes.io/instance: {{ $.Release.Name }}
+      {{- with $.Values.pods.annotations }}
       annotations:
-        corelog/properties-checksum: {{ include "corelog.properties" (list $ .role) | sha256sum | quote }}
-        {{- with $.Values.pods.annotations }}
         {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- end }}
     spec:
       # A stop moves the leaders and flushes the logs.
       terminationGracePeriodSeconds: 300
@@ -67,6 +69,10 @@ spec:
           env:
             {{- include "corelog.variables" $ | nindent 12 }}
             - {name: ROLE, value: {{ .role }}}
+            # In the pod, so that a wrong key reaches only the pods that a roll has replaced. Write $ as $$.
+            - name: PROPERTIES
+              value: |
+                {{- include "corelog.properties" (list $ .role) | trim | replace "$" "$$" | nindent 16 }}
             # The voters are static: these two cannot change.
             - {name: CONTROLLERS, value: {{ include "corelog.controllers" $ | quote }}}
             - {name: CONTROLLER_PODS, value: {{ include "corelog.controllerPods" $ }}}
@@ -141,8 +147,13 @@ kind: PodDisruptionBudget
 metadata:
   {{- include "corelog.metadata" (list $ .suffix) | nindent 2 }}
 spec:
+  {{- if and $isBroker $.Values.scaleDown.guard }}
+  # A lower minAvailable would be applied even if the lower count is refused.
+  maxUnavailable: 1
+  {{- else }}
   # One less than the replicas. maxUnavailable would allow an eviction also after the set was scaled down by hand.
   minAvailable: {{ sub .count 1 }}
+  {{- end }}
   selector:
     matchLabels: {{ $selector }}
 {{- end }}
