@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures brokers under a server's conditions: a full page cache, delayed packets, epoll and a busy CPU.
+"""Measures brokers under a server's conditions: a full page cache, delayed packets, epoll and shared CPUs.
 
 Needs root and two CPUs. Starts its own nodes in a network namespace, in a directory under TMPDIR that it removes.
 """
@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import measure  # noqa: F401. It makes the harness importable.
-from conditions import backends, busy_cpu, distance, full_speed, reads
+from conditions import backends, busy_cpu, distance, full_speed, quotas, reads
 from conditions.machine import CPUS, Machine, congestion_controls
 from conditions.session import JIT_LOAD, Row, Session
 
@@ -32,6 +32,7 @@ ROWS = {
     "distance": distance.DISTANCE,
     "backends": backends.IO_BACKENDS,
     "busy-cpu": busy_cpu.BUSY_CPU,
+    "quotas": quotas.QUOTAS,
 }
 
 

@@ -13,6 +13,7 @@ BUSY_LOOPS, PARTITIONS = 10, 4
 QUIET_SECONDS, RAMP_SECONDS = 4, 3
 #: Decompression makes the broker the limit, although the producer shares its free CPU.
 WORKLOAD = f"produce --size=262144 --compression=gzip --closed --in-flight=4 --connections={PARTITIONS} --seconds=100000"
+TOPIC_CONFIGS = {"segment.bytes": 32 << 20, "retention.bytes": 32 << 20}
 #: The broker's CPUs and its properties.
 SETTINGS: dict[str, tuple[list[int], dict[str, object]]] = {
     "corelog": ([BROKER_CPU, CLIENT_CPU], {}),
@@ -22,8 +23,7 @@ SETTINGS: dict[str, tuple[list[int], dict[str, object]]] = {
 
 
 def records_per_second(session: Session, cluster: Cluster) -> float:
-    configs = {"segment.bytes": 32 << 20, "retention.bytes": 32 << 20}
-    with cluster.brokers(1), cluster.topic(cluster.file_systems[0], PARTITIONS, configs=configs) as topic, ExitStack() as running:
+    with cluster.brokers(1), cluster.topic(cluster.file_systems[0], PARTITIONS, configs=TOPIC_CONFIGS) as topic, ExitStack() as running:
         for _ in range(BUSY_LOOPS):
             # In the broker's cgroup, or the scheduler would give all loops together only half of the CPU.
             running.enter_context(client([*cluster.cgroup.prefix(), "taskset", "--cpu-list", BROKER_CPU, "sh", "-c", "while :; do :; done"]))

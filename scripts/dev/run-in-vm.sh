@@ -3,6 +3,7 @@
 #   scripts/dev/run-in-vm.sh CPUS COMMAND...     runs in the current directory, with an empty ext4 disk as TMPDIR (tests/README.md)
 # The guest sees this machine's files read-only, and has no network but loopback. Needs root on Debian for x86-64.
 # KERNEL_PACKAGE names the kernel, or KERNEL_DEB its package file, and MEMORY the memory.
+# NUMA_NODES divides the CPUs and the memory, which must then be in G.
 # The CPUs are emulated, which is slow; set ACCEL=kvm where KVM works.
 # With ACCEL=icount the guest's clock counts instructions, so deadlines and CPU loads are those of a real machine. Its CPUs take turns.
 set -euo pipefail
@@ -13,6 +14,11 @@ case ${ACCEL:-tcg} in
   icount) acceleration=(-accel tcg -icount shift=0,sleep=off) ;;
   *) acceleration=(-accel "${ACCEL:-tcg}") ;;
 esac
+memory=${MEMORY:-8G} numa=()
+for ((node = 0; node < ${NUMA_NODES:-0}; node++)); do
+  numa+=(-object "memory-backend-ram,id=ram$node,size=$((${memory%G} * 1024 / NUMA_NODES))M"
+    -numa "node,memdev=ram$node,cpus=$((node * cpus / NUMA_NODES))-$(((node + 1) * cpus / NUMA_NODES - 1))")
+done
 modules=(virtio_pci 9pnet_virtio 9p virtio_blk crc32c_generic ext4 overlay loop)
 
 install_tools() {
@@ -77,7 +83,7 @@ install_tools
 write_initramfs "$@"
 trap 'rm -f "$vm/disk"' EXIT
 truncate -s 20G "$vm/disk" && mkfs.ext4 -q -F "$vm/disk"
-qemu-system-x86_64 "${acceleration[@]}" -cpu max,la57=off -smp "$cpus" -m "${MEMORY:-8G}" -nographic -no-reboot -nic none \
+qemu-system-x86_64 "${acceleration[@]}" -cpu max,la57=off -smp "$cpus${NUMA_NODES:+,sockets=$NUMA_NODES}" -m "$memory" "${numa[@]}" -nographic -no-reboot -nic none \
   -kernel "$vm"/kernel/boot/vmlinuz-* -initrd "$vm/initramfs.cpio" -append "console=ttyS0 quiet panic=-1 mitigations=off" \
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap \
   -drive "file=$vm/disk,format=raw,if=virtio,cache=unsafe" </dev/null | tee "$vm/console.log"
