@@ -47,7 +47,6 @@ const CLUSTER_SETTINGS: &[(&str, &[&str])] = &[
     ("broker.session.timeout.ms", &["1500"]),
     ("corelog.balancer.interval.ms", &["100", "300"]),
     ("corelog.balancer.heal.after.ms", &["0", "600", "2000"]),
-    ("corelog.dns.cache.ms", &["0", "0", "3000"]),
     ("corelog.log.dir.stall.timeout.ms", &["2000"]),
     ("leader.imbalance.check.interval.seconds", &["2", "300", "300"]),
     ("controller.quorum.election.timeout.ms", &["200", "500"]),
@@ -109,6 +108,10 @@ fn choose_settings(
         settings.push(("corelog.mqtt.listener", format!("0.0.0.0:{}", crate::node::MQTT_PORT)));
         settings.extend(crate::workload::mqtt::access::SETTINGS.map(|(key, value)| (key, value.into())));
         settings.push(("corelog.mqtt.subscriber.queue.max.bytes", pick(&["1024", "1048576"]).into()));
+    }
+    // A draw of its own would change the runs of the recorded seeds.
+    if settings.iter().any(|(key, value)| *key == "corelog.balancer.interval.ms" && value == "300") {
+        settings.push(("corelog.dns.cache.ms", "3000".into()));
     }
     for &(key, value) in required_by(situation) {
         settings.retain(|(drawn, _)| *drawn != key);
