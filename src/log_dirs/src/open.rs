@@ -61,6 +61,7 @@ pub fn open(config: &Config, now: TimestampMs) -> Result<Opened, OpenError> {
     let (lines, metadata) = takeover::check_start(config)?;
     lines.iter().for_each(|line| tracing::warn!("{line}"));
     check_metadata_is_here(config, &look.formatted, metadata.as_ref())?;
+    check_metadata_is_newest(config, &look.formatted, metadata.as_ref())?;
     let mut known = KnownDirs::read(&config.metadata_log_dir);
     let before = known.clone();
     let absent = look.hold_against(config, metadata.as_ref(), &ids, &mut known);
@@ -311,6 +312,16 @@ fn check_metadata_is_here(config: &Config, dirs: &[PathBuf], metadata: Option<&P
             Ok(())
         }
         count => Err(OpenError::MetadataMissing { dir: first.clone(), partitions: count }),
+    }
+}
+
+/// An old copy of the metadata log would not know the newer topics. Kafka refuses any second log; an older one does no harm.
+fn check_metadata_is_newest(config: &Config, dirs: &[PathBuf], metadata: Option<&Peeked>) -> Result<(), OpenError> {
+    let (first, end) = (&config.metadata_log_dir, |log: &Peeked| (log.log_end().epoch, log.log_end().offset));
+    let is_newer = |dir: &Path| store::peek(dir).ok().flatten().as_ref().map(end) > metadata.map(end);
+    match dirs.iter().find(|dir| *dir != first && is_newer(dir)) {
+        Some(other) => Err(OpenError::NewerMetadataElsewhere { dir: first.clone(), other: other.clone() }),
+        None => Ok(()),
     }
 }
 

@@ -51,6 +51,11 @@ pub enum OpenError {
     )]
     MetadataElsewhere { dir: PathBuf, other: PathBuf },
     #[error(
+        "The metadata log in {dir} is older than the one in {other}, and may lack topics. Set metadata.log.dir to \
+         {other}, or move the {METADATA_PARTITION_DIR} that you do not want out of its log directory. Nothing was changed"
+    )]
+    NewerMetadataElsewhere { dir: PathBuf, other: PathBuf },
+    #[error(
         "The metadata log in {dir} is missing or empty, but the log directories hold {partitions} partitions, which \
          cannot be served without it. Restore {METADATA_PARTITION_DIR}, or move the partition directories away \
          to start with an empty node. Nothing was changed"

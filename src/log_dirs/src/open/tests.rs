@@ -155,6 +155,18 @@ fn partitions_without_their_metadata_log_stop_the_start() {
 }
 
 #[test]
+fn of_two_metadata_logs_the_older_one_is_not_used() {
+    let dir = used();
+    let (newer, older) = (dir.path().join("a/__cluster_metadata-0"), dir.path().join("b/__cluster_metadata-0"));
+    std::fs::create_dir(&older).unwrap();
+    let snapshot = newer.join("00000000000000000009-0000000001.checkpoint");
+    std::fs::copy(snapshot, older.join("00000000000000000008-0000000001.checkpoint")).unwrap();
+    let told = open(&node(dir.path(), &["b", "a"], true), NOW).unwrap_err().to_string();
+    assert!(told.contains("/b is older than the one in"), "{told}");
+    assert!(open(&node(dir.path(), &["a", "b"], true), NOW).is_ok());
+}
+
+#[test]
 fn directories_with_something_in_them_are_never_formatted() {
     for (inside, why) in [("precious-0", "holds topic directories"), ("photos", "not formatted")] {
         for with_file in [false, true] {
