@@ -83,6 +83,20 @@ def test_brokers_that_all_lost_their_volumes_do_not_format_under_living_controll
 
 
 @pytest.mark.long
+def test_the_only_controller_is_recovered_from_a_broker(namespace, release):
+    release.set({"brokers.count": 2, "dnsDelaySeconds": 0}).install()
+    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.lose_volumes("corelog-0")
+    release.wait_for_log("corelog-0", "ALL topics would be lost")
+    assert "kubectl" not in namespace.log("corelog-0")
+    old = set(release.pods().values())
+    release.follow("recover")
+    eventually(lambda: not old & set(release.pods().values()), "new pods", 300, pause=1)
+    namespace.wait_until_ready("corelog-0", "corelog-1")
+    assert (release.replicas("orders"), release.records("orders", 1)) == ({0, 1}, ["kept"])
+
+
+@pytest.mark.long
 def test_a_cluster_outlives_its_config_map_and_serves_beside_a_pod_that_is_down(namespace, release):
     release.set({"brokers.count": 3, "dnsDelaySeconds": 600}).install()
     cluster_id = release.cluster_id()
@@ -168,3 +182,4 @@ def test_brokers_are_removed_only_after_a_drain(namespace, release):
     namespace.kubectl("scale", "statefulset/corelog", "--replicas=0")
     assert "Scale only to 0 and back" in namespace.kubectl("scale", "statefulset/corelog", "--replicas=1", check=False).err
     assert "must be drained" in release.set({"brokers.count": 3}).apply_template(check=False).err
+    namespace.kubectl("scale", "statefulset/corelog", "--replicas=4")

@@ -289,8 +289,13 @@ data:
         esac
         [ -n "$recorded" ] || { is_new_node=yes; break; }
         ! others_have_the_data || break
-        waits "Not formatting: node $node has lost its volume, and the other nodes are down or lack some of its data. \
+        if [[ $roles == *controller ]] && ! has_quorum; then
+          waits "Not formatting: node $node has lost its volume, and the controllers have no quorum. Without the metadata, ALL topics \
+    would be lost. Start the other controllers, bring the volume back, or see docs/start/KUBERNETES.md#a-lost-volume"
+        else
+          waits "Not formatting: node $node has lost its volume, and the other nodes are down or lack some of its data. \
     Bring the volume back, or give up that data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
+        fi
       done
       if [ -z "$volume_id" ]; then
         export CLUSTER_ID=${CLUSTER_ID:-$(field id)}
@@ -440,6 +445,7 @@ spec:
                 controller.listener.names=CONTROLLER
                 corelog.admin.listener=:9644
                 corelog.balancer.mode=off
+                corelog.dns.cache.ms=65000
                 corelog.standalone=false
                 default.replication.factor=3
                 initial.broker.registration.timeout.ms=1800000

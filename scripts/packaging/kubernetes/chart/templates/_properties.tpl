@@ -18,6 +18,7 @@
   "initial.broker.registration.timeout.ms" "1800000"
   "corelog.admin.listener" ":9644"
   "corelog.balancer.mode" "auto"
+  "corelog.dns.cache.ms" (mul $values.dnsDelaySeconds 1000)
   "corelog.standalone" "false" }}
 
 {{- $replicas := min 3 $values.brokers.count }}

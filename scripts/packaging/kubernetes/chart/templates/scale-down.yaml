@@ -62,7 +62,10 @@ spec:
   validations:
     - expression: "!variables.shrinks || object.metadata.?annotations[?'corelog/drained-to'].orValue('') == string(variables.replicas)"
       message: Brokers must be drained before they are removed. Use helm upgrade, or see docs/start/KUBERNETES.md#add-or-remove-brokers
-    - expression: "request.?subResource.orValue('') != 'scale' || variables.replicas in [0, {{ .Values.brokers.count }}]"
+    {{- /* The count here may be that of a refused change, and so lower than the cluster's. */}}
+    - expression: >-
+        request.?subResource.orValue('') != 'scale' || variables.replicas in [0, int(oldObject.spec.?replicas.orValue(0))] ||
+        (oldObject.spec.?replicas.orValue(0) == 0 && variables.replicas >= {{ .Values.brokers.count }})
       message: Scale only to 0 and back. For another number of brokers, change brokers.count
     {{- /* The rule of checks.yaml, for those who apply a rendered chart. */}}
     - expression: >-
