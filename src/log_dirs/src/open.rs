@@ -318,11 +318,17 @@ fn check_metadata_is_here(config: &Config, dirs: &[PathBuf], metadata: Option<&P
 /// An old copy of the metadata log would not know the newer topics. Kafka refuses any second log; an older one does no harm.
 fn check_metadata_is_newest(config: &Config, dirs: &[PathBuf], metadata: Option<&Peeked>) -> Result<(), OpenError> {
     let (first, end) = (&config.metadata_log_dir, |log: &Peeked| (log.log_end().epoch, log.log_end().offset));
-    let is_newer = |dir: &Path| store::peek(dir).ok().flatten().as_ref().map(end) > metadata.map(end);
-    match dirs.iter().find(|dir| *dir != first && is_newer(dir)) {
-        Some(other) => Err(OpenError::NewerMetadataElsewhere { dir: first.clone(), other: other.clone() }),
-        None => Ok(()),
+    for other in dirs.iter().filter(|dir| *dir != first && fs::exists(&dir.join(METADATA_PARTITION_DIR))) {
+        if store::peek(other).ok().flatten().as_ref().map(end) > metadata.map(end) {
+            return Err(OpenError::NewerMetadataElsewhere { dir: first.clone(), other: other.clone() });
+        }
+        let path = other.join(METADATA_PARTITION_DIR);
+        tracing::warn!(
+            "{} is a second metadata log, and is not used. Move it away: Kafka would not start with it",
+            path.display()
+        );
     }
+    Ok(())
 }
 
 /// Only an empty directory is formatted by a start.
