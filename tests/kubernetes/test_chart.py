@@ -127,6 +127,8 @@ def test_a_roll_is_corrected_at_its_first_pod_and_not_interrupted_later(namespac
     namespace.execute("corelog-0", "bash", "-c", "kill 1")
     container = lambda: namespace.get("pod", "corelog-0")["status"]["containerStatuses"][0]
     eventually(lambda: (it := container())["restartCount"] == 1 and it["ready"], "a restart with the old properties", 180, pause=1)
+    release.replace("corelog-0")
+    namespace.wait_until_ready("corelog-0")
     eventually(lambda: status().get("readyReplicas") == 2, "two ready pods", 120, pause=1)
     release.set({"config": {"num.partitions": 2}})
     upgrade()
@@ -134,6 +136,10 @@ def test_a_roll_is_corrected_at_its_first_pod_and_not_interrupted_later(namespac
     before = release.pods()
     release.set({"config": {"num.partitions": 3}})
     assert "A pod is not ready" in upgrade(check=False).err
+    assert "A pod is not ready" in namespace.kubectl("rollout", "restart", "statefulset/corelog", check=False).err
+    # The override is for one upgrade. This one changes no pod.
+    release.set({"config": {"num.partitions": 2}, "upgradeWhileUnready": True})
+    upgrade()
     assert "A pod is not ready" in namespace.kubectl("rollout", "restart", "statefulset/corelog", check=False).err
     assert release.pods() == before
 

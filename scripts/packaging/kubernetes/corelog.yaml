@@ -357,7 +357,7 @@ metadata:
     app.kubernetes.io/name: corelog
     app.kubernetes.io/instance: corelog
 spec:
-  # Ready means that another pod may stop. Brokers also serve without that, and a client that is refused tries again.
+  # Ready means that another pod may stop. Brokers also serve without that, and most clients that are refused try again.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: corelog}
   ports:
@@ -377,6 +377,8 @@ spec:
   replicas: 3
   # OrderedReady would wait for the first pod, which waits for a second voter.
   podManagementPolicy: Parallel
+  # Without a rollingUpdate block, a deleted pod that the roll has not reached returns in its old revision.
+  updateStrategy: {type: RollingUpdate}
   minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: corelog}

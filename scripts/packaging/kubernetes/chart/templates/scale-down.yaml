@@ -70,7 +70,9 @@ spec:
     {{- /* The rule of checks.yaml, for those who apply a rendered chart. */}}
     - expression: >-
         request.?subResource.orValue('') == 'scale' || object.spec.template == oldObject.spec.template ||
-        'corelog/upgrade-while-unready' in object.metadata.?annotations.orValue({}) ||
+        object.metadata.?annotations[?'corelog/upgrade-while-unready'].orValue('') !=
+          oldObject.metadata.?annotations[?'corelog/upgrade-while-unready'].orValue('') &&
+          'corelog/upgrade-while-unready' in object.metadata.?annotations.orValue({}) ||
         variables.ready == 0 || variables.ready == oldObject.status.replicas || variables.isAtFirstPod
       message: A pod is not ready, and a roll would stop a second one. Wait for it or repair it, or set upgradeWhileUnready
 ---

@@ -25,7 +25,7 @@ kind: Service
 metadata:
   {{- include "corelog.metadata" (list . "-bootstrap") | nindent 2 }}
 spec:
-  # Ready means that another pod may stop. Brokers also serve without that, and a client that is refused tries again.
+  # Ready means that another pod may stop. Brokers also serve without that, and most clients that are refused try again.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: {{ $name }}}
   ports:

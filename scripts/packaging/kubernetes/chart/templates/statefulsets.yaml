@@ -15,7 +15,8 @@ metadata:
     corelog/drained-to: {{ quote .count }}
     {{- end }}
     {{- if $.Values.upgradeWhileUnready }}
-    corelog/upgrade-while-unready: "true"
+    {{- /* It counts only for the update that changes it. */}}
+    corelog/upgrade-while-unready: {{ toJson (list $.Chart.Version $.Values) | sha256sum | quote }}
     {{- end }}
   {{- end }}
 spec:
@@ -23,6 +24,8 @@ spec:
   replicas: {{ .count }}
   # OrderedReady would wait for the first pod, which waits for a second voter.
   podManagementPolicy: Parallel
+  # Without a rollingUpdate block, a deleted pod that the roll has not reached returns in its old revision.
+  updateStrategy: {type: RollingUpdate}
   minReadySeconds: 10
   selector:
     matchLabels: {{ $selector }}
