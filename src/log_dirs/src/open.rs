@@ -319,12 +319,18 @@ fn check_metadata_is_here(config: &Config, dirs: &[PathBuf], metadata: Option<&P
 fn check_metadata_is_newest(config: &Config, dirs: &[PathBuf], metadata: Option<&Peeked>) -> Result<(), OpenError> {
     let (first, end) = (&config.metadata_log_dir, |log: &Peeked| (log.log_end().epoch, log.log_end().offset));
     for other in dirs.iter().filter(|dir| *dir != first && fs::exists(&dir.join(METADATA_PARTITION_DIR))) {
-        if store::peek(other).ok().flatten().as_ref().map(end) > metadata.map(end) {
-            return Err(OpenError::NewerMetadataElsewhere { dir: first.clone(), other: other.clone() });
-        }
+        let advice = match store::peek(other) {
+            Ok(log) if log.as_ref().map(end) > metadata.map(end) => {
+                return Err(OpenError::NewerMetadataElsewhere { dir: first.clone(), other: other.clone() });
+            }
+            Ok(_) => "Move it away".to_owned(),
+            Err(error) => {
+                format!("It cannot be read ({error}), and may be the newer one. If no topic is missing, move it away")
+            }
+        };
         let path = other.join(METADATA_PARTITION_DIR);
         tracing::warn!(
-            "{} is a second metadata log, and is not used. Move it away: Kafka would not start with it",
+            "{} is a second metadata log, and is not used. {advice}: Kafka would not start with it",
             path.display()
         );
     }
