@@ -90,6 +90,11 @@ pub(super) fn check_pod(mut pod: Pod, findings: &mut Findings) {
     check_providers(&mut pod.keys, findings);
     check_sasl(&pod, findings);
     check_tls(&pod.keys, findings);
+    for (key, value) in pod.keys.iter().filter(|(key, value)| names_class(key) && value.contains("${")) {
+        findings
+            .notes
+            .push(format!("{key} is {value}, which only the pod can resolve. Check again with the class itself"));
+    }
     // Only the pod can resolve references. A listener's keys must stay, so that the others fit together.
     let keys = pod.keys.into_iter().filter_map(|(key, value)| match value.contains("${") {
         true => (key.contains("listener") || key.starts_with("rsm.") || key.ends_with("policy.class.name"))
@@ -142,6 +147,10 @@ fn check_plugins(keys: &mut Map, findings: &mut Findings) {
         findings.problems.push(resource::OLD_RELEASE.into());
     }
     keys.retain(|key, _| !PLUGIN_KEYS.iter().any(|prefix| key.starts_with(prefix)));
+}
+
+fn names_class(key: &str) -> bool {
+    [".class", ".class.name", ".reporters"].iter().any(|end| key.ends_with(end))
 }
 
 /// Tries each provider alone, because the first wrong one ends a start. Removes their keys.

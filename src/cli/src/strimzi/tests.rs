@@ -122,6 +122,13 @@ fn an_ordinary_cluster_has_no_findings() {
 }
 
 #[test]
+fn a_class_behind_a_reference_is_noted() {
+    let input = kafka(json!({"config": {"principal.builder.class": "${strimzienv:BUILDER}"}}));
+    let notes = check(input.to_string().as_bytes()).unwrap().notes;
+    assert!(matches!(&notes[..], [note] if note.contains("principal.builder.class")), "{notes:?}");
+}
+
+#[test]
 fn every_obstacle_is_named_at_once() {
     let mut cluster = kafka(json!({
         "listeners": [oauth_listener("oauth.custom.claim.check=\"x\" oauth.enable.metrics=\"true\"")],
