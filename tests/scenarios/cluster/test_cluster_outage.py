@@ -11,6 +11,7 @@ from kafka import KafkaProducer
 
 from harness.cluster import CORELOG, wait_for
 from harness.observe import get, metric
+from harness.tools import ours
 
 pytestmark = [pytest.mark.corelog, pytest.mark.basic]
 NOT_ENOUGH_REPLICAS, NO_LEADER = 19, -1
@@ -227,3 +228,23 @@ def test_with_acks_0_a_lost_record_is_reported_as_delivered(cluster):
     producer.close(0)
     cluster[3].kill()
     assert cluster.start().high_watermark("unacknowledged") == 1
+
+
+def test_an_only_replica_reports_its_unclean_election_once(make_cluster):
+    cluster = make_cluster(CORELOG, controllers=[CORELOG], **QUICK).start()
+    elections = lambda: cluster[1].read_log().count("by an unclean election")
+    cluster.create_topic("only", [[1]])
+    write(cluster, "only", RECORDS)
+    kill(cluster[1])
+    cluster[1].start()
+    write(cluster, "only", 1)
+    assert elections() == 1
+
+    def has_recovered():
+        segment = next((cluster[100].data / "__cluster_metadata-0").glob("*.log"))
+        return '"leaderRecoveryState":0' in ours("dump-log", "--cluster-metadata-decoder", "--files", segment).out
+
+    wait_for(has_recovered, "the end of the recovery", 30)
+    cluster[1].restart()
+    write(cluster, "only", 1)
+    assert elections() == 1

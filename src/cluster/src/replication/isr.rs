@@ -280,6 +280,15 @@ impl Isr {
         self.followers.iter_mut().for_each(|it| it.joining = it.joining && eligible(it.id, it.broker_epoch));
     }
 
+    /// Any accepted proposal ends the leader's recovery, and an only replica would never make one. True if it has now.
+    pub fn propose_end_of_recovery(&mut self) -> bool {
+        let is_due = self.followers.is_empty() && self.proposed.is_none();
+        if is_due {
+            self.propose(self.committed.clone());
+        }
+        is_due
+    }
+
     fn propose(&mut self, members: Vec<BrokerId>) {
         let members = members.into_iter().map(|id| (id, self.follower(id).map_or(-1, |it| it.broker_epoch))).collect();
         self.proposed =

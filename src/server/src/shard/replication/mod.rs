@@ -138,6 +138,9 @@ impl Replication {
         if unclean {
             self.stats.unclean_elections.update(|n| n + 1);
             let id = partition.id;
+            if !partition.is_uncompared() && partition.update_isr(|isr| isr.propose_end_of_recovery()) == Some(true) {
+                self.isr_changes.submit(id);
+            }
             shard.post(shard.index, move |shard| {
                 if let (shard, Some(partition)) = (shard.clone(), shard.partition(&id)) {
                     runtime::spawn(async move { check_lost_marker(&shard, &partition).await }).detach();
