@@ -28,8 +28,7 @@ pub(super) fn start(node: &LocalNode) {
 
 fn agent_config(config: &Config) -> AgentConfig {
     let (outside, inside) = strimzi::agent_addresses(config);
-    let ready_delay = Duration::from_millis(config.settings.number("corelog.dns.cache.ms"));
-    AgentConfig { outside, tls: strimzi::agent_tls(config), inside, ready_delay }
+    AgentConfig { outside, tls: strimzi::agent_tls(config), inside }
 }
 
 async fn follow_levels(dir: PathBuf) {

@@ -92,4 +92,5 @@ class Release:
         eventually(lambda: not old & set(self.pods().values()), f"{pods} are gone", 120, pause=0.5)
 
     def close(self):
-        self.namespace.kubectl("delete", "validatingadmissionpolicybinding", f"corelog.{self.namespace.name}.scale-down", "--ignore-not-found")
+        names = [f"{name}.{self.namespace.name}.guard" for name in ("corelog", "corelog-controller")]
+        self.namespace.kubectl("delete", "validatingadmissionpolicybinding", *names, "--ignore-not-found")

@@ -11,7 +11,7 @@ def test_without_values_one_node_serves_and_its_data_outlasts_the_release(namesp
     assert release.follow("install").out.endswith("hello\n")
     cluster_id = release.cluster_id()
     # Only an API server compiles the policy's expressions.
-    release.shell("helm template other ./chart -f chart/production.yaml -s templates/scale-down.yaml | kubectl apply --dry-run=server -f -")
+    release.shell("helm template other ./chart -f chart/production.yaml --set controllers.separate=true -s templates/admission-policy.yaml | kubectl apply --dry-run=server -f -")
     release.follow("uninstall")
     release.shell("helm install corelog ./chart --wait --set-json 'config={\"ssl.key.password\": \"$(ROLE) $$\"}'")
     assert "password=$(ROLE) $$\n" in namespace.execute("corelog-0", "cat", "/mnt/shared/config/server.properties").out
@@ -72,7 +72,7 @@ def test_applying_the_template_keeps_the_id_and_formats_over_no_lost_cluster(nam
 
 @pytest.mark.long
 def test_brokers_that_all_lost_their_volumes_do_not_format_under_living_controllers(namespace, release):
-    release.set({"brokers.count": 2, "controllers.separate": True, "controllers.count": 3, "dnsDelaySeconds": 0}).install()
+    release.set({"brokers.count": 2, "controllers.separate": True, "controllers.count": 3, "replicationFactor": 2, "dnsDelaySeconds": 0}).install()
     release.tool("console-producer", "--topic", "orders", input="kept\n")
     release.lose_volumes("corelog-controller-1")
     namespace.wait_until_ready("corelog-controller-1")
@@ -84,7 +84,7 @@ def test_brokers_that_all_lost_their_volumes_do_not_format_under_living_controll
 
 @pytest.mark.long
 def test_the_only_controller_is_recovered_from_a_broker(namespace, release):
-    release.set({"brokers.count": 2, "dnsDelaySeconds": 0}).install()
+    release.set({"brokers.count": 2, "replicationFactor": 2, "dnsDelaySeconds": 0}).install()
     release.tool("console-producer", "--topic", "orders", input="kept\n")
     release.lose_volumes("corelog-0")
     release.wait_for_log("corelog-0", "ALL topics would be lost")
@@ -97,23 +97,46 @@ def test_the_only_controller_is_recovered_from_a_broker(namespace, release):
 
 
 @pytest.mark.long
-def test_a_cluster_outlives_its_config_map_and_serves_beside_a_pod_that_is_down(namespace, release):
+def test_a_cluster_outlives_its_config_map_and_is_not_rolled_beside_a_pod_that_is_down(namespace, release):
     release.set({"brokers.count": 3, "dnsDelaySeconds": 600}).install()
     cluster_id = release.cluster_id()
-    release.tool("console-producer", "--topic", "orders", input="kept\n")
     namespace.kubectl("delete", "configmap", "corelog-cluster")
     release.set({"brokers.count": 4}).follow("change")
     assert namespace.get("configmap", "corelog-cluster")["data"]["id"] == cluster_id
 
+    release.tool("console-producer", "--topic", "orders", input="kept\n")
     release.lose_volumes("corelog-1")
     release.wait_for_log("corelog-1", "Kafka Server started")
     assert "A pod is not ready" in release.set({"pods.annotations": {"roll": "1"}}).follow("change", check=False).err
     assert "A pod is not ready" in release.apply_template(check=False).err
     release.shell("helm template corelog ./chart -f values.yaml --set upgradeWhileUnready=true | kubectl apply --dry-run=server -f -")
 
-    release.replace("corelog-1", "corelog-2", "corelog-3")
-    endpoints = lambda: namespace.get("endpointslices", "--selector", "kubernetes.io/service-name=corelog-bootstrap")["items"][0]["endpoints"]
-    eventually(lambda: [it["conditions"]["ready"] for it in endpoints()] == [True] * 4, "all brokers are in the service", 120, pause=1)
+
+@pytest.mark.long
+def test_the_bootstrap_service_has_a_broker_while_any_serves(namespace, release):
+    def wait_for_service(*pods):
+        def listed():
+            slices = namespace.get("endpointslices", "--selector", "kubernetes.io/service-name=corelog-bootstrap")["items"]
+            return {it["targetRef"]["name"] for one in slices for it in one["endpoints"] or [] if it["conditions"]["ready"]}
+
+        eventually(lambda: listed() == set(pods), f"the service lists {pods}", 120, pause=1)
+
+    values = {"brokers.count": 2, "controllers.separate": True, "replicationFactor": 2, "dnsDelaySeconds": 3600}
+    release.set(values).install()
+    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.replace("corelog-1")
+    eventually(lambda: "when DNS caches have expired" in namespace.kubectl("events").out, "the reason in an event", 120, pause=1)
+    wait_for_service("corelog-0")
+    assert not namespace.evict("corelog-controller-0")
+    release.replace("corelog-0")
+    wait_for_service("corelog-1")
+    release.wait_for_log("corelog-0", "Kafka Server started")
+
+    release.replace("corelog-controller-0")
+    assert "A pod is not ready" in namespace.kubectl("rollout", "restart", "statefulset/corelog-controller", check=False).err
+    namespace.kubectl("scale", "statefulset/corelog-controller", "--replicas=0")
+    wait_for_service("corelog-0", "corelog-1")
+    assert not namespace.evict("corelog-0")
 
 
 @pytest.mark.long

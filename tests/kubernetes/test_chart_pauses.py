@@ -26,7 +26,8 @@ def test_a_roll_and_two_evictions_lose_nothing(namespace, release):
         load.pause(f"a roll of {time.monotonic() - began:.0f} s to {values}")
 
     roll({"pods.annotations": {"roll": "1"}})
-    assert all("until DNS caches" in namespace.log(pod) for pod in release.pods())
+    events = namespace.kubectl("events").out.splitlines()
+    assert all(any(f"Pod/{pod}" in line and "when DNS caches have expired" in line for line in events) for pod in release.pods())
 
     before = release.pods()
     namespace.evict_when_allowed("corelog-0")
@@ -40,13 +41,27 @@ def test_a_roll_and_two_evictions_lose_nothing(namespace, release):
     load.finish()
 
 
-def test_a_waiting_pod_starts_when_the_cluster_needs_it(namespace, release):
+def test_a_pod_that_is_not_ready_yet_replicates(namespace, release):
     load = start(namespace, release, {"dnsDelaySeconds": 3600})
     release.replace("corelog-2")
-    release.wait_for_log("corelog-2", "until DNS caches")
+    eventually(lambda: "when DNS caches have expired" in namespace.kubectl("events").out, "the wait", 120, pause=1)
+    assert 2 in release.replicas("orders")
     release.replace("corelog-1")
-    eventually(lambda: 2 in release.replicas("orders"), "node 2 is in sync", 180, pause=2)
+    eventually(lambda: 1 in release.replicas("orders"), "node 1 is in sync", 180, pause=2)
     load.pause("the deletion of a second pod")
+    load.finish()
+
+
+def test_one_broker_becomes_two_and_one_again_without_a_restart(namespace, release):
+    load = start(namespace, release, {"brokers.count": 1})
+    before = release.pods()
+    release.set({"brokers.count": 2}).follow("change")
+    eventually(lambda: 1 in release.replicas("orders"), "broker 1 has replicas", 400, pause=3)
+    load.pause("adding a second broker")
+    release.set({"brokers.count": 1}).follow("change")
+    load.pause("removing the second broker")
+    assert release.pods() == before
+    release.tool("topics", "--create", "--topic", "later")
     load.finish()
 
 

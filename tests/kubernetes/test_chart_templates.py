@@ -56,6 +56,8 @@ def test_rendering_is_repeatable_and_more_brokers_restart_no_pod():
     assert template(*EVERYTHING).out == template(*EVERYTHING).out
     pod = lambda *argv: objects(*PRODUCTION, *argv)["StatefulSet", "corelog"]["spec"]["template"]
     assert pod() == pod("--set", "brokers.count=5") != pod("--set-json", 'config={"num.partitions":3}')
+    small = lambda count: objects("--set", f"controllers.count=1,brokers.count={count}")["StatefulSet", "corelog"]["spec"]["template"]
+    assert small(1) == small(2) == small(3)
 
 
 def test_config_and_switches_reach_the_right_nodes():
@@ -64,7 +66,8 @@ def test_config_and_switches_reach_the_right_nodes():
     variables = lambda name: found["StatefulSet", name]["spec"]["template"]["spec"]["containers"][0]["env"]
     broker, controller = (set(it["value"].splitlines()) for name in ("corelog", "corelog-controller") for it in variables(name) if it["name"] == "PROPERTIES")
     assert broker & controller >= {"log.retention.bytes=10000000000", "auto.create.topics.enable=false",
-                                   r"ssl.principal.mapping.rules=RULE:^\\w$$/x/", "corelog.remote.url=s3://bucket/prefix"}
+                                   r"ssl.principal.mapping.rules=RULE:^\\w$$/x/", "corelog.remote.url=s3://bucket/prefix",
+                                   "corelog.dns.cache.ms=65000", "default.replication.factor=3", "min.insync.replicas=2"}
     assert broker - controller >= {"corelog.console.enable=true", "corelog.registry.listener=:8081", "corelog.mqtt.listener=mqtts://:8883"}
 
 
@@ -84,6 +87,7 @@ def test_each_broker_has_its_address_and_the_alerts_have_their_job():
     ("controllers.count=2", "/controllers/count"),
     ("tls.secret=a", "'secret' not allowed"),
     ("controllers.count=3", "brokers.count cannot be 1"),
+    ("controllers.separate=true", "Topics get 3 replicas, so brokers.count cannot be 1"),
     ("scaleDown.drainedTo=3", "left from an earlier change"),
     ("console.enabled=true", "needs auth.secretName"),
     ("external.enabled=true,external.host=a,tls.secretName=a", "needs tls.secretName and auth.secretName"),

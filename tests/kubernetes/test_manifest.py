@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 
 from harness.chart import FOLDER
-from harness.observe import eventually
 
 pytestmark = [pytest.mark.kubernetes, pytest.mark.long, pytest.mark.timeout(1500)]
 
@@ -38,8 +37,6 @@ def test_it_installs_on_one_machine_and_keeps_two_voters(namespace, release, ima
 
     release.shell("kubectl scale statefulset/corelog --replicas=2; kubectl wait --for=delete pod/corelog-2")
     assert not namespace.evict("corelog-1")
-    namespace.kubectl("scale", "statefulset/corelog", "--replicas=1")
-    eventually(lambda: 'Readiness probe failed: /health: "membership":"cut_off"' in namespace.kubectl("events").out, "the reason in an event", 90, pause=1)
 
 
 def test_it_upgrades_a_running_cluster_of_the_released_file(namespace, release, image):

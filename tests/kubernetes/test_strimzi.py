@@ -112,7 +112,7 @@ def test_a_roll_with_separate_controllers_waits_for_dns_caches_and_loses_nothing
 
 
 @pytest.mark.long
-def test_after_a_full_restart_a_leader_does_not_wait(namespace, strimzi_image, tmp_path):
+def test_after_a_full_restart_one_broker_does_not_wait(namespace, strimzi_image, tmp_path):
     cluster = Cluster(namespace, strimzi_image, tmp_path, ["broker,controller"] * 3, **{"corelog.dns.cache.ms": 0})
     cluster.tool("kafka-0", "topics", "--create", "--topic", "t", "--partitions", 6, "--replication-factor", 3)
     for pod in cluster.pods:
@@ -133,6 +133,7 @@ def wait_long_after_the_next_start(cluster, pod):
 @pytest.mark.long
 def test_the_only_broker_does_not_wait_beside_a_separate_controller(namespace, strimzi_image, tmp_path):
     cluster = Cluster(namespace, strimzi_image, tmp_path, ["controller", "broker"], **{"corelog.dns.cache.ms": 0})
+    cluster.tool("kafka-1", "topics", "--create", "--topic", "older", "--replica-assignment", "1")
     wait_long_after_the_next_start(cluster, "kafka-1")
     cluster.replace("kafka-1")
     namespace.wait_until_ready("kafka-1")
@@ -142,6 +143,7 @@ def test_the_only_broker_does_not_wait_beside_a_separate_controller(namespace, s
 @pytest.mark.parametrize("is_outside", [False, True])
 def test_a_new_partition_ends_the_wait_only_for_clients_from_outside(namespace, strimzi_image, tmp_path, is_outside):
     cluster = Cluster(namespace, strimzi_image, tmp_path, ["broker,controller", "broker"], **{"corelog.dns.cache.ms": 0})
+    cluster.tool("kafka-0", "topics", "--create", "--topic", "older", "--replica-assignment", "0")
     files = wait_long_after_the_next_start(cluster, "kafka-1")
     if is_outside:
         files["server.config"] = files["server.config"].replace("PLAIN-9092://kafka-1.brokers", "PLAIN-9092://outside")

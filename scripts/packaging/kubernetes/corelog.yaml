@@ -36,7 +36,8 @@ spec:
   # One less than the replicas. maxUnavailable would allow an eviction also after the set was scaled down by hand.
   minAvailable: 2
   selector:
-    matchLabels: {app.kubernetes.io/name: corelog}
+    matchExpressions:
+      - {key: app.kubernetes.io/name, operator: In, values: ["corelog"]}
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -83,16 +84,16 @@ data:
     } >$run/client.properties
     # ask SECONDS BROKERS TOOL ARGUMENT...
     ask() { timeout "$1" corelog "$3" --bootstrap-server "$2" --command-config $run/client.properties "${@:4}"; }
-    # Prints the response to GET /health. The image has no curl.
-    health() {
-      local request='GET /health HTTP/1.0\r\n\r\n'
+    # Prints the admin listener's response for a path. The image has no curl.
+    get() {
+      local request="GET $1 HTTP/1.0\r\n\r\n"
       if [ -d $tls ]; then
         printf "$request" | openssl s_client -quiet -connect 127.0.0.1:9644 || true
       else
         { printf "$request" >&3 && cat <&3; } 3<>/dev/tcp/127.0.0.1/9644 || true
       fi
     } 2>/dev/null
-    is_healthy() { [[ $1 == HTTP/1.?\ 200* ]]; }
+    is_ok() { [[ $1 == HTTP/1.?\ 200* ]]; }
   probe.sh: |
     # probe.sh started|ready. What it prints appears in the pod's events.
     . "${0%/*}/common.sh"
@@ -100,21 +101,10 @@ data:
       { : <>/dev/tcp/127.0.0.1/9644; } 2>/dev/null || fail "$(cat $run/waits 2>/dev/null || echo "corelog does not listen yet.")"
       exit
     fi
-    # Ready means that an update or a drain may take the next pod.
-    response=$(health)
-    # An event is cut short, so the fields that give the reason come first.
-    said() { echo /health: $(grep -Eo '"(status|membership|quorum_state)":"[^"]*"' <<<"$response") "${response##*$'\r\n'}"; }
-    [ -n "$response" ] || fail "/health does not answer."
-    is_healthy "$response" || fail "$(said)"
-    if [[ $response =~ \"replicas_out_of_sync\":([1-9][0-9]*) ]]; then
-      # Replicas that are moving here do not count, or a drain could make all brokers unready.
-      lagging=${BASH_REMATCH[1]}
-      moving=$(ask 3 "$POD_NAME.$DOMAIN:9094" topics --describe 2>/dev/null |
-        grep -E "Adding Replicas: ([0-9]+,)*$id\b" | grep -Evc "Isr: ([0-9]+,)*$id\b") || true
-      ((moving >= lagging)) || fail "$((lagging - moving)) replicas are out of sync. $(said)"
-    fi
+    response=$(get /ready)
+    [ -n "$response" ] || fail "/ready does not answer."
+    is_ok "$response" || fail "${response##*$'\n'}"
     [ ! -e $run/users-pending ] || fail "The users' passwords are not set yet."
-    [ ! -e $run/ready-from ] || ((EPOCHSECONDS >= $(<$run/ready-from))) || fail "DNS caches may still have this pod's old address."
   resize.sh: |
     # resize.sh drain COUNT    moves all replicas off the brokers with an id of COUNT or more
     # resize.sh remove COUNT   unregisters those brokers, once their pods are gone
@@ -139,11 +129,10 @@ data:
     fi
     for broker in $leaving; do node "$1" "$broker"; done
   start.sh: |
-    # The container's command: configures the node, checks its volume, waits out DNS caches, and becomes corelog.
+    # The container's command: configures the node, checks its volume, and becomes corelog.
     . "${0%/*}/common.sh"
     . $scripts/volume.sh
     trap 'exit 143' TERM # process 1 has no default action
-    [ -e $run/created ] || echo $EPOCHSECONDS >$run/created
     node=$id roles=$ROLE first_voter=1000
     [ "$CONTROLLER_PODS" != "$CLUSTER_NAME" ] || first_voter=0
     if [ "$ROLE" = controller ]; then
@@ -175,20 +164,6 @@ data:
         printf 'listener.name.%s.plain.sasl.jaas.config=%s\n' internal "$login" controller "$login"
       fi
     } >$run/server.properties
-    has_quorum() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
-    # A replaced pod has a new address. Clients may cache the old one, and could not reach a leader here. So the node
-    # stays out of the cluster for that time, but only while the others can do without it.
-    wait_out_dns_caches() {
-      local short end=$(($(<$run/created) + DNS_DELAY_SECONDS))
-      while ((EPOCHSECONDS < end)) && has_quorum; do
-        echo $end >$run/ready-from
-        # An empty voter can copy the metadata only while there is a quorum.
-        [[ -z $has_formatted || $roles != *controller ]] || break
-        short=$(ask 10 "$others" topics --describe --under-min-isr-partitions 2>/dev/null) || break
-        ! grep -Eq "Replicas: ([0-9]+,)*$node\b" <<<"$short" || break
-        waits "Waiting $DNS_DELAY_SECONDS s until DNS caches have this pod's new address."
-      done
-    }
     if [ -n "${RACK_LABEL:-}" ]; then
       until api GET "/api/v1/nodes/$NODE_NAME" && rack=$(field "$RACK_LABEL") && [ -n "$rack" ]; do
         waits "No rack: cannot read the label $RACK_LABEL of the machine $NODE_NAME. The API server said: $status"
@@ -200,9 +175,6 @@ data:
     corelog profile add node --replace --bootstrap-server "$(brokers_except none)" --command-config $run/client.properties &>/dev/null
     if [ -d $tls ] || [ -d $users ]; then . $scripts/secrets.sh; fi
     prepare_volume
-    # Neither a new node nor a container that restarts in its pod has an old address.
-    [ -e $run/started ] || [ -n "$is_new_node" ] || wait_out_dns_caches
-    touch $run/started
     rm -f $run/waits
     CORELOG_FORMAT=never exec corelog env:
   volume.sh: |
@@ -254,6 +226,7 @@ data:
       api PATCH "$record_path" \
         "{\"metadata\":{\"resourceVersion\":\"$version\"},\"data\":{\"id\":\"$cluster_id\",\"controllers\":\"$controllers\"$nodes}}"
     }
+    has_quorum() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
     # Whether the others have all that this node has lost: the metadata, and a leader for each partition.
     others_have_the_data() {
       local partitions
@@ -264,7 +237,6 @@ data:
     # Returns when the volume is formatted and recorded.
     prepare_volume() {
       local volume_id recorded
-      is_new_node= has_formatted=
       volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
       [ -n "$volume_id" ] || ! compgen -G '/var/lib/kafka/data/*/*.log' >/dev/null ||
         fail "The volume has logs, but its meta.properties is missing or names no cluster. Restore that file, or replace the volume."
@@ -287,7 +259,7 @@ data:
           never) fail "The volume is empty, and CORELOG_FORMAT is never." ;;
           if-empty) break ;;
         esac
-        [ -n "$recorded" ] || { is_new_node=yes; break; }
+        [ -n "$recorded" ] || break
         ! others_have_the_data || break
         if [[ $roles == *controller ]] && ! has_quorum; then
           waits "Not formatting: node $node has lost its volume, and the controllers have no quorum. Without the metadata, ALL topics \
@@ -300,7 +272,6 @@ data:
       if [ -z "$volume_id" ]; then
         export CLUSTER_ID=${CLUSTER_ID:-$(field id)}
         CORELOG_FORMAT=only corelog env:
-        has_formatted=yes
       fi
       until [ -n "$recorded" ] || api PATCH "$record_path" "{\"data\":{\"node-$node\":\"formatted\"}}"; do
         waits "Cannot write the config map $record. The API server said: $status"
@@ -357,8 +328,6 @@ metadata:
     app.kubernetes.io/name: corelog
     app.kubernetes.io/instance: corelog
 spec:
-  # Ready means that another pod may stop. Brokers also serve without that, and most clients that are refused try again.
-  publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: corelog}
   ports:
     - {name: client, port: 9092}
@@ -458,7 +427,6 @@ spec:
             # The voters are static: these two cannot change.
             - {name: CONTROLLERS, value: "3"}
             - {name: CONTROLLER_PODS, value: corelog}
-            - {name: DNS_DELAY_SECONDS, value: "65"}
             - {name: XDG_CONFIG_HOME, value: /mnt/shared/config}
           ports:
             - {name: client, containerPort: 9092}
@@ -471,7 +439,7 @@ spec:
               command: [bash, /etc/corelog/chart/probe.sh, started]
             periodSeconds: 2
             timeoutSeconds: 5
-            failureThreshold: 332
+            failureThreshold: 300
           livenessProbe:
             tcpSocket: {port: admin}
             periodSeconds: 10

@@ -3,6 +3,7 @@
 
 pub mod admin;
 pub mod http_server;
+mod readiness;
 pub mod registry;
 pub mod strimzi_agent;
 mod users;

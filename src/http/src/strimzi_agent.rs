@@ -2,16 +2,14 @@
 
 use crate::admin::bind;
 use crate::http_server::{self, Connection, Handler, Limits, Request, Response, status_response};
-use corelog_base::{Instant, LeaderEpoch};
+use crate::readiness::{self, OutOfSync, Readiness};
 use corelog_config::{AdminListener, Listeners, SecuritySettings};
-use corelog_metadata::PartitionRegistration;
 use corelog_ring::net::{self, Stream};
 use corelog_ring::runtime;
 use corelog_security::transport::{TlsStream, Transport};
 use corelog_server::local::LocalNode;
 use http::{Method, StatusCode};
 use serde_json::json;
-use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -43,21 +41,18 @@ pub struct AgentConfig {
     pub tls: Option<SecuritySettings>,
     /// For the probe.
     pub inside: AdminListener,
-    /// How long after its start the node is ready at the earliest.
-    pub ready_delay: Duration,
 }
 
 struct Agent {
     node: LocalNode,
     uses_tls: bool,
-    ready_at: Cell<Instant>,
+    readiness: Readiness,
 }
 
 /// Serves both listeners until the process ends. Call it before the node loads its certificates.
 pub fn start(node: &LocalNode, config: AgentConfig) {
-    let ready_at = node.now().mono.plus(config.ready_delay);
     for (address, uses_tls) in [(config.outside, config.tls.is_some()), (config.inside, false)] {
-        let agent = Rc::new(Agent { node: node.clone(), uses_tls, ready_at: ready_at.into() });
+        let agent = Rc::new(Agent { node: node.clone(), uses_tls, readiness: Readiness::new(node) });
         let serve = async move {
             let served = async {
                 let (_held, listener) = bind(&address, net::reserve).await?;
@@ -91,40 +86,22 @@ impl Agent {
         http_server::response(StatusCode::OK, "application/json", state.to_string())
     }
 
-    /// Unlike `/health`, it ignores replicas that catch up: the operator restarts a pod that stays unready.
-    fn readiness(&self) -> Response {
-        let unready = |why: String| text(StatusCode::SERVICE_UNAVAILABLE, &why);
-        if !self.node.is_ready() {
-            return unready(match self.node.shared().log_dirs.left_to_recover() {
-                (0, _) => "the node is starting".into(),
-                (logs, bytes) => format!("recovering: {logs} logs and {} MiB left", bytes >> 20),
-            });
+    /// Unlike `/ready`, it ignores replicas that catch up: the operator restarts a pod that stays unready.
+    fn check_ready(&self) -> Result<(), String> {
+        self.readiness.check_started()?;
+        let Err(reason) = self.readiness.check_dns_caches() else { return Ok(()) };
+        if !self.readiness.is_needed_for_bootstrap(&OutOfSync::new()) && !self.leads_behind_own_service() {
+            return Err(reason);
         }
-        let now = self.node.now().mono;
-        if now < self.ready_at.get() && self.is_needed_by_clients() {
-            self.ready_at.set(now);
-        }
-        if now < self.ready_at.get() {
-            let left = self.ready_at.get().since(now).as_secs() + 1;
-            return unready(format!(
-                "serving, and ready in {left} s, when DNS caches have expired (corelog.dns.cache.ms)"
-            ));
-        }
-        text(StatusCode::OK, "ready")
+        self.readiness.stop_waiting_for_dns_caches();
+        Ok(())
     }
 
-    /// Whether clients would wait for this broker, because Strimzi's services leave out a pod that is not ready.
-    fn is_needed_by_clients(&self) -> bool {
-        if self.node.is_controller() {
-            return false;
-        }
-        let (image, shared) = (self.node.image(), self.node.shared());
-        let has_own_service = has_own_service(&shared.config.listeners);
-        // It leads an older, replicated partition only if the other replicas were down too, and so are not ready either.
-        let is_needed =
-            |it: &PartitionRegistration| has_own_service || (it.replicas.len() > 1 && it.leader_epoch > LeaderEpoch(0));
-        image.brokers().count() == 1
-            || image.partitions().any(|(_, it)| it.leader == shared.identity.node_id && is_needed(it))
+    /// Strimzi's service for a single broker leaves it out while it is not ready.
+    fn leads_behind_own_service(&self) -> bool {
+        let shared = self.node.shared();
+        has_own_service(&shared.config.listeners)
+            && self.node.image().partitions().any(|(_, it)| it.leader == shared.identity.node_id)
     }
 }
 
@@ -151,7 +128,7 @@ impl Handler for Agent {
         match request.uri().path().trim_end_matches('/') {
             _ if request.method() != Method::GET => status_response(StatusCode::METHOD_NOT_ALLOWED),
             "/v1/broker-state" => self.broker_state(),
-            "/v1/ready" => self.readiness(),
+            "/v1/ready" => readiness::response(self.check_ready()),
             _ => status_response(StatusCode::NOT_FOUND),
         }
     }

@@ -32,10 +32,15 @@ controllers:
     size: 10Gi
     className: ""
 
+# The replicas of new topics, internal ones too. From 3 on, min.insync.replicas is 2. With auto it is 1 if there is one
+# controller, and otherwise 3.
+replicationFactor: auto
+
 # Further keys of server.properties, for all nodes.
 config: {}
 
 # How long clients may keep a pod's old address: 30 s in CoreDNS, 30 s in the JVM, and a margin.
+# A restarted pod serves at once, but is not ready and gets no leaders back before.
 dnsDelaySeconds: 65
 # Whether an upgrade may begin while a pod is not ready. The roll then stops a second pod.
 upgradeWhileUnready: false

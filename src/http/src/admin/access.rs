@@ -79,7 +79,9 @@ impl Access {
 
     /// Whether a request for `path` is answered.
     pub fn admits(&self, path: &str, given: Option<Credential>) -> bool {
-        self.accepted.is_empty() || (self.health_is_public && path == "/health") || self.accepts(given)
+        self.accepted.is_empty()
+            || (self.health_is_public && matches!(path, "/health" | "/ready"))
+            || self.accepts(given)
     }
 
     /// Whether `given` is the configured token or password.

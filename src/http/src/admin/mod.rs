@@ -1,4 +1,4 @@
-//! The admin listener: `/metrics` for Prometheus, `/health`, `/diagnosis` and the web console, on the first core.
+//! The admin listener: `/metrics` for Prometheus, `/health`, `/ready`, `/diagnosis` and the web console, on the first core.
 //!
 //! Metrics are plain fields of each core. A scrape asks each core once, by mail; the core copies its fields in slices,
 //! between which others have their turn; the text is written on the blocking pool. Names are those of the well-known
@@ -12,6 +12,7 @@ mod health;
 mod hosts;
 mod machine;
 mod node_report;
+mod ready;
 mod render;
 mod server;
 mod stalls;
@@ -21,6 +22,7 @@ pub(crate) use hosts::HostCheck;
 pub(crate) use server::bind;
 pub use stalls::stalls_json;
 
+use crate::readiness::Readiness;
 use access::Access;
 use bytes::Bytes;
 use console::Console;
@@ -50,6 +52,7 @@ pub struct Admin {
     node: LocalNode,
     access: Access,
     started: Now,
+    readiness: Readiness,
     cluster: ClusterWatch,
     /// One scrape at a time; others wait for their turn.
     scraping: corelog_base::local::Lock,
@@ -67,6 +70,7 @@ impl Admin {
             access: Access::new(&config),
             node: node.clone(),
             started: node.now(),
+            readiness: Readiness::new(node),
             cluster: if has_listener { node.monitor().watch_cluster() } else { ClusterWatch::default() },
             scraping: corelog_base::local::Lock::default(),
             history: render::History::default(),

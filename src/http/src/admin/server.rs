@@ -3,8 +3,9 @@
 use super::access::{Credential, LISTENER};
 use super::console::{Client, Console, Head};
 use super::hosts::HostCheck;
-use super::{Admin, Phase, health, render};
+use super::{Admin, Phase, health, ready, render};
 use crate::http_server::{self, Connection, Handler, Limits, Pool, Request, Response, closing, status_response};
+use crate::readiness;
 use corelog_base::services::ServiceKind;
 use corelog_config::AdminListener;
 use corelog_ring::net::{self, Listener, ListenerOptions, Reservation, Stream};
@@ -167,6 +168,7 @@ impl Handler for Routes {
                 let status = if healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
                 http_server::response(status, "application/json", format!("{body}\n"))
             }
+            "/ready" => readiness::response(ready::check(&self.admin).await),
             "/diagnosis" if self.admin.phase() != Phase::Serving => status_response(StatusCode::SERVICE_UNAVAILABLE),
             "/diagnosis" => http_server::response(
                 StatusCode::OK,

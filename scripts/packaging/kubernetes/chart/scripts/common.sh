@@ -32,13 +32,13 @@ write_client_properties() {
 # ask SECONDS BROKERS TOOL ARGUMENT...
 ask() { timeout "$1" corelog "$3" --bootstrap-server "$2" --command-config $run/client.properties "${@:4}"; }
 
-# Prints the response to GET /health. The image has no curl.
-health() {
-  local request='GET /health HTTP/1.0\r\n\r\n'
+# Prints the admin listener's response for a path. The image has no curl.
+get() {
+  local request="GET $1 HTTP/1.0\r\n\r\n"
   if [ -d $tls ]; then
     printf "$request" | openssl s_client -quiet -connect 127.0.0.1:9644 || true
   else
     { printf "$request" >&3 && cat <&3; } 3<>/dev/tcp/127.0.0.1/9644 || true
   fi
 } 2>/dev/null
-is_healthy() { [[ $1 == HTTP/1.?\ 200* ]]; }
+is_ok() { [[ $1 == HTTP/1.?\ 200* ]]; }

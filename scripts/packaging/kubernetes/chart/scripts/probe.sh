@@ -6,18 +6,7 @@ if [ "$1" = started ]; then
   exit
 fi
 
-# Ready means that an update or a drain may take the next pod.
-response=$(health)
-# An event is cut short, so the fields that give the reason come first.
-said() { echo /health: $(grep -Eo '"(status|membership|quorum_state)":"[^"]*"' <<<"$response") "${response##*$'\r\n'}"; }
-[ -n "$response" ] || fail "/health does not answer."
-is_healthy "$response" || fail "$(said)"
-if [[ $response =~ \"replicas_out_of_sync\":([1-9][0-9]*) ]]; then
-  # Replicas that are moving here do not count, or a drain could make all brokers unready.
-  lagging=${BASH_REMATCH[1]}
-  moving=$(ask 3 "$POD_NAME.$DOMAIN:9094" topics --describe 2>/dev/null |
-    grep -E "Adding Replicas: ([0-9]+,)*$id\b" | grep -Evc "Isr: ([0-9]+,)*$id\b") || true
-  ((moving >= lagging)) || fail "$((lagging - moving)) replicas are out of sync. $(said)"
-fi
+response=$(get /ready)
+[ -n "$response" ] || fail "/ready does not answer."
+is_ok "$response" || fail "${response##*$'\n'}"
 [ ! -e $run/users-pending ] || fail "The users' passwords are not set yet."
-[ ! -e $run/ready-from ] || ((EPOCHSECONDS >= $(<$run/ready-from))) || fail "DNS caches may still have this pod's old address."

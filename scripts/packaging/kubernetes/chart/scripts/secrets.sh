@@ -29,7 +29,7 @@ set_passwords() {
 follow_secrets() {
   while sleep 2; do
     [ ! -d $tls ] || join_key_store || true
-    if [ -d $run/users ] && { [ ! -e $run/users-pending ] || is_healthy "$(health)"; }; then set_passwords || true; fi
+    if [ -d $run/users ] && { [ ! -e $run/users-pending ] || is_ok "$(get /health)"; }; then set_passwords || true; fi
   done
 }
 

@@ -49,6 +49,8 @@ read_record() {
     "{\"metadata\":{\"resourceVersion\":\"$version\"},\"data\":{\"id\":\"$cluster_id\",\"controllers\":\"$controllers\"$nodes}}"
 }
 
+has_quorum() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
+
 # Whether the others have all that this node has lost: the metadata, and a leader for each partition.
 others_have_the_data() {
   local partitions
@@ -60,7 +62,6 @@ others_have_the_data() {
 # Returns when the volume is formatted and recorded.
 prepare_volume() {
   local volume_id recorded
-  is_new_node= has_formatted=
   volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
   [ -n "$volume_id" ] || ! compgen -G '/var/lib/kafka/data/*/*.log' >/dev/null ||
     fail "The volume has logs, but its meta.properties is missing or names no cluster. Restore that file, or replace the volume."
@@ -83,7 +84,7 @@ prepare_volume() {
       never) fail "The volume is empty, and CORELOG_FORMAT is never." ;;
       if-empty) break ;;
     esac
-    [ -n "$recorded" ] || { is_new_node=yes; break; }
+    [ -n "$recorded" ] || break
     ! others_have_the_data || break
     if [[ $roles == *controller ]] && ! has_quorum; then
       waits "Not formatting: node $node has lost its volume, and the controllers have no quorum. Without the metadata, ALL topics \
@@ -96,7 +97,6 @@ Bring the volume back, or give up that data: kubectl -n $POD_NAMESPACE patch con
   if [ -z "$volume_id" ]; then
     export CLUSTER_ID=${CLUSTER_ID:-$(field id)}
     CORELOG_FORMAT=only corelog env:
-    has_formatted=yes
   fi
   until [ -n "$recorded" ] || api PATCH "$record_path" "{\"data\":{\"node-$node\":\"formatted\"}}"; do
     waits "Cannot write the config map $record. The API server said: $status"

@@ -15,6 +15,13 @@ labels:
 {{- end }}
 {{- end }}
 
+{{- /* Not from brokers.count: this is in the pod template, so a change would restart every pod. */}}
+{{- define "corelog.replicationFactor" -}}
+{{- if eq (toString .Values.replicationFactor) "auto" }}{{ min 3 (include "corelog.controllers" .) }}
+{{- else }}{{ .Values.replicationFactor }}
+{{- end }}
+{{- end }}
+
 {{- define "corelog.controllerPods" -}}
 {{ .Release.Name }}{{ if .Values.controllers.separate }}-controller{{ end }}
 {{- end }}

@@ -21,9 +21,9 @@
   "corelog.dns.cache.ms" (mul $values.dnsDelaySeconds 1000)
   "corelog.standalone" "false" }}
 
-{{- $replicas := min 3 $values.brokers.count }}
+{{- $replicas := int (include "corelog.replicationFactor" $root) }}
 {{- $_ := set $keys "default.replication.factor" $replicas }}
-{{- $_ := set $keys "min.insync.replicas" (max 1 (sub $replicas 1)) }}
+{{- $_ := set $keys "min.insync.replicas" (ternary 2 1 (ge $replicas 3)) }}
 {{- if lt $replicas 3 }}
   {{- range list "offsets.topic" "transaction.state.log" "share.coordinator.state.topic" }}
     {{- $_ := set $keys (print . ".replication.factor") $replicas }}
@@ -56,7 +56,7 @@
 {{- if $values.tieredStorage.enabled }}
   {{- $_ := set $keys "corelog.remote.url" $values.tieredStorage.url }}
   {{- $_ := set $keys "rlmm.config.remote.log.metadata.topic.replication.factor" $replicas }}
-  {{- $_ := set $keys "rlmm.config.remote.log.metadata.topic.min.isr" (max 1 (sub $replicas 1)) }}
+  {{- $_ := set $keys "rlmm.config.remote.log.metadata.topic.min.isr" (ternary 2 1 (ge $replicas 3)) }}
 {{- end }}
 {{- if and $isBroker $values.console.enabled }}
   {{- $_ := merge $keys (dict "corelog.console.enable" "true" "corelog.console.allow.changes" (toString $values.console.allowChanges)) }}

@@ -15,21 +15,14 @@
     {{- fail (printf "The controllers cannot change: the cluster has %s, and these values ask for %s. Set controllers.count and controllers.separate to match." .controllers $wanted) }}
   {{- end }}
 {{- end }}
-{{- /* A StatefulSet replaces its pods from the last to the first, whatever the state of those before.
-A new roll begins at the last pod again, so it may correct one that has got no further. */}}
-{{- range (include "corelog.sets" . | fromYaml).sets }}
-  {{- with (lookup "apps/v1" "StatefulSet" $.Release.Namespace (print $.Release.Name .suffix)).status }}
-    {{- $ready := int (default 0 .readyReplicas) }}
-    {{- $isAtFirstPod := and (ne (toString .currentRevision) (toString .updateRevision)) (eq (add1 $ready) (int .replicas)) (eq $ready (int (default 0 .currentReplicas))) }}
-    {{- if and (not $values.upgradeWhileUnready) (gt $ready 0) (lt $ready (int .replicas)) (not $isAtFirstPod) }}
-      {{- fail "A pod is not ready, and a roll would stop a second one. Wait for it or repair it, or add --set upgradeWhileUnready=true." }}
-    {{- end }}
-  {{- end }}
+{{- $replicationFactor := int (include "corelog.replicationFactor" .) }}
+{{- if gt $replicationFactor $brokers }}
+  {{- fail (printf "Topics get %d replicas, so brokers.count cannot be %d. Lower replicationFactor." $replicationFactor $brokers) }}
 {{- end }}
 {{- if not (has (int $values.scaleDown.drainedTo) (list 0 $brokers)) }}
   {{- fail "scaleDown.drainedTo differs from brokers.count. If it is left from an earlier change, remove it." }}
 {{- end }}
-{{- if and $values.scaleDown.guard (gt $brokers 1) (semverCompare "<1.30.0-0" .Capabilities.KubeVersion.Version) }}
+{{- if and $values.scaleDown.guard (gt (max $brokers $controllers) 1) (semverCompare "<1.30.0-0" .Capabilities.KubeVersion.Version) }}
   {{- fail "scaleDown.guard needs Kubernetes 1.30. Set it to false." }}
 {{- end }}
 
@@ -65,5 +58,5 @@ A new roll begins at the last pod again, so it may correct one that has got no f
   {{- end }}
 {{- end }}
 {{- if and (or (hasKey $values.config "corelog.admin.token") (hasKey $values.config "corelog.admin.password")) (ne (toString (get $values.config "corelog.admin.health.public")) "true") }}
-  {{- fail "The readiness probe reads /health, so credentials for the admin listener need corelog.admin.health.public: true." }}
+  {{- fail "The readiness probe reads /ready, so credentials for the admin listener need corelog.admin.health.public: true." }}
 {{- end }}

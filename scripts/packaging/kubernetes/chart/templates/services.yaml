@@ -25,14 +25,11 @@ kind: Service
 metadata:
   {{- include "corelog.metadata" (list . "-bootstrap") | nindent 2 }}
 spec:
-  # Ready means that another pod may stop. Brokers also serve without that, and most clients that are refused try again.
-  publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: {{ $name }}}
   ports:
     - {name: client, port: 9092}
 {{- range $port, $number := include "corelog.servicePorts" . | fromYaml }}
 ---
-# These clients may not try again, so they get only ready brokers.
 apiVersion: v1
 kind: Service
 metadata:

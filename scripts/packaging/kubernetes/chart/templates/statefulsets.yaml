@@ -7,12 +7,14 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "corelog.metadata" (list $ .suffix) | nindent 2 }}
-  {{- if $isBroker }}
+  {{- if or $isBroker $.Values.upgradeWhileUnready }}
   annotations:
+    {{- if $isBroker }}
     {{- /* Unlike replicas, it stays while the set is scaled to 0. */}}
     corelog/brokers: {{ quote .count }}
     {{- if or $.Values.scaleDown.drainedTo (include "corelog.shrinks" $) }}
     corelog/drained-to: {{ quote .count }}
+    {{- end }}
     {{- end }}
     {{- if $.Values.upgradeWhileUnready }}
     {{- /* It counts only for the update that changes it. */}}
@@ -79,7 +81,6 @@ spec:
             # The voters are static: these two cannot change.
             - {name: CONTROLLERS, value: {{ include "corelog.controllers" $ | quote }}}
             - {name: CONTROLLER_PODS, value: {{ include "corelog.controllerPods" $ }}}
-            - {name: DNS_DELAY_SECONDS, value: {{ ternary 0 $.Values.dnsDelaySeconds (eq (int .count) 1) | quote }}}
             - {name: XDG_CONFIG_HOME, value: /mnt/shared/config}
             {{- if and $isBroker $.Values.racks.enabled }}
             - {name: RACK_LABEL, value: {{ quote $.Values.racks.nodeLabel }}}
@@ -118,7 +119,7 @@ spec:
               command: [bash, /etc/corelog/chart/probe.sh, started]
             periodSeconds: 2
             timeoutSeconds: 5
-            failureThreshold: {{ add 300 (div $.Values.dnsDelaySeconds 2) }}
+            failureThreshold: 300
           livenessProbe:
             tcpSocket: {port: admin}
             periodSeconds: 10
@@ -144,19 +145,4 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ .values.storage.size }}}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  {{- include "corelog.metadata" (list $ .suffix) | nindent 2 }}
-spec:
-  {{- if and $isBroker $.Values.scaleDown.guard }}
-  # A lower minAvailable would be applied even if the lower count is refused.
-  maxUnavailable: 1
-  {{- else }}
-  # One less than the replicas. maxUnavailable would allow an eviction also after the set was scaled down by hand.
-  minAvailable: {{ sub .count 1 }}
-  {{- end }}
-  selector:
-    matchLabels: {{ $selector }}
 {{- end }}

@@ -1,0 +1,22 @@
+{{- $names := list }}
+{{- $pods := 0 }}
+{{- range (include "corelog.sets" . | fromYaml).sets }}
+  {{- $names = append $names (print $.Release.Name .suffix) }}
+  {{- $pods = add $pods .count }}
+{{- end }}
+{{- /* One for both StatefulSets: brokers stay ready without a quorum, but one that is evicted could not return. */ -}}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "corelog.metadata" (list . "") | nindent 2 }}
+spec:
+  {{- if .Values.scaleDown.guard }}
+  # A lower minAvailable would be applied even if the lower count is refused.
+  maxUnavailable: 1
+  {{- else }}
+  # One less than the replicas. maxUnavailable would allow an eviction also after the set was scaled down by hand.
+  minAvailable: {{ sub $pods 1 }}
+  {{- end }}
+  selector:
+    matchExpressions:
+      - {key: app.kubernetes.io/name, operator: In, values: {{ toJson $names }}}
