@@ -134,7 +134,7 @@ def test_the_bootstrap_service_has_a_broker_while_any_serves(namespace, release)
 
     release.replace("corelog-controller-0")
     assert "A pod is not ready" in namespace.kubectl("rollout", "restart", "statefulset/corelog-controller", check=False).err
-    namespace.kubectl("scale", "statefulset/corelog-controller", "--replicas=0")
+    release.lose_volumes(*(f"corelog-controller-{n}" for n in range(3)))
     wait_for_service("corelog-0", "corelog-1")
     assert not namespace.evict("corelog-0")
 
@@ -144,6 +144,7 @@ def test_a_roll_is_corrected_at_its_first_pod_and_not_interrupted_later(namespac
     upgrade = lambda **options: release.shell("helm upgrade corelog ./chart -f values.yaml", **options)
     status = lambda: namespace.get("statefulset", "corelog")["status"]
     release.set({"brokers.count": 3, "dnsDelaySeconds": 30}).install()
+    release.tool("topics", "--create", "--topic", "orders")
     release.set({"config": {"num.partitions": "many"}})
     upgrade()
     release.wait_for_log("corelog-2", "num.partitions")
