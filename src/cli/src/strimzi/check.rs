@@ -8,6 +8,8 @@ use corelog_remote_storage::StorageConfig;
 use corelog_security::jaas::JavaOptions;
 use corelog_security::{sasl, tls};
 
+/// How long the operator waits for a pod by default.
+const OPERATION_TIMEOUT_MS: u64 = 300_000;
 pub(super) const CRUISE_CONTROL: &str = "Cruise Control and KafkaRebalance need a Java reporter in the broker. Remove \
     spec.cruiseControl, and set corelog.balancer.mode=auto in spec.kafka.config. Before you remove a broker, run \
     `corelog node drain`";
@@ -115,6 +117,11 @@ pub(super) fn check_pod(mut pod: Pod, findings: &mut Findings) {
                     "The replica selector {class} is a Java class. Use Kafka's RackAwareReplicaSelector, or remove \
                      replica.selector.class, so that consumers fetch from the leader"
                 ));
+            }
+            if config.settings.number::<u64>("corelog.dns.cache.ms") >= OPERATION_TIMEOUT_MS {
+                let sentence = "A pod is not ready for corelog.dns.cache.ms, which is beyond the default of the \
+                                operator's STRIMZI_OPERATION_TIMEOUT_MS. Lower the first, or raise the second";
+                findings.notes.push(sentence.into());
             }
             findings.notes.extend(config.warnings);
         }

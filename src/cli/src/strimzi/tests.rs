@@ -122,10 +122,11 @@ fn an_ordinary_cluster_has_no_findings() {
 }
 
 #[test]
-fn a_class_behind_a_reference_is_noted() {
-    let input = kafka(json!({"config": {"principal.builder.class": "${strimzienv:BUILDER}"}}));
-    let notes = check(input.to_string().as_bytes()).unwrap().notes;
-    assert!(matches!(&notes[..], [note] if note.contains("principal.builder.class")), "{notes:?}");
+fn a_class_behind_a_reference_and_a_long_delay_are_noted() {
+    for (key, value) in [("principal.builder.class", "${strimzienv:BUILDER}"), ("corelog.dns.cache.ms", "300000")] {
+        let notes = check(kafka(json!({"config": {key: value}})).to_string().as_bytes()).unwrap().notes;
+        assert!(matches!(&notes[..], [note] if note.contains(key)), "{notes:?}");
+    }
 }
 
 #[test]

@@ -47,7 +47,7 @@ pub enum Ineligibility {
     #[error("no other broker has reached it yet")]
     Unconfirmed,
     #[error(
-        "brokers {0:?} cannot reach it at an address of its own. If it runs, check its advertised.listeners, certificate and firewall, or stop it"
+        "brokers {0:?} cannot reach it at an address of its own. If it runs, check its advertised.listeners, certificate and firewall, or stop it. After a restart, DNS caches may only need time"
     )]
     Unreachable(Vec<i32>),
     #[error(
