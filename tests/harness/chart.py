@@ -65,9 +65,9 @@ class Release:
     def records(self, topic, count):
         return self.tool("console-consumer", "--topic", topic, "--from-beginning", "--max-messages", str(count)).splitlines()
 
-    def replicas(self, topic):
+    def replicas(self, topic, **options):
         """The brokers that have an in-sync replica of the topic."""
-        return {int(id) for isr in re.findall(r"Isr: ([\d,]+)", self.tool("topics", "--describe", "--topic", topic)) for id in isr.split(",")}
+        return {int(id) for isr in re.findall(r"Isr: ([\d,]+)", self.tool("topics", "--describe", "--topic", topic, **options)) for id in isr.split(",")}
 
     def brokers(self):
         """The registered brokers, also fenced ones."""
@@ -92,5 +92,4 @@ class Release:
         eventually(lambda: not old & set(self.pods().values()), f"{pods} are gone", 120, pause=0.5)
 
     def close(self):
-        names = [f"{name}.{self.namespace.name}.guard" for name in ("corelog", "corelog-controller")]
-        self.namespace.kubectl("delete", "validatingadmissionpolicybinding", *names, "--ignore-not-found")
+        self.namespace.kubectl("delete", "validatingadmissionpolicybinding", f"corelog.{self.namespace.name}.scale-down", "--ignore-not-found")

@@ -2,6 +2,7 @@
 
 import json
 import os
+from contextlib import contextmanager
 from pathlib import Path
 
 from .jvm import java
@@ -107,6 +108,17 @@ class Namespace:
 
     def evict_when_allowed(self, pod, within=300):
         eventually(lambda: self.evict(pod), f"the eviction of {pod}", within, pause=1)
+
+    @contextmanager
+    def without_ports(self, pod, *ports):
+        """Drops what the pod sends to or from these ports."""
+        container = self.get("pod", pod)["status"]["containerStatuses"][0]["containerID"].rpartition("/")[2]
+        pid = next(line.split()[1] for line in self.node.run("ctr", "tasks", "ls").out.splitlines() if line.startswith(container))
+        nft = lambda rules: self.node.run("nsenter", "-t", pid, "-n", "nft", "-f", "-", input=f"{rules}\n")
+        drops = "".join(f"tcp {end} {port} drop; " for end in ("dport", "sport") for port in ports)
+        nft(f"table inet test {{ chain out {{ type filter hook output priority 0; {drops}}}; }}")
+        yield
+        nft("delete table inet test")
 
     def load(self, service, topic, properties=None):
         """Starts a producer on an existing, empty topic. `service` is `NAME:PORT`, and `properties` a file."""

@@ -7,11 +7,24 @@ from harness.observe import eventually
 pytestmark = [pytest.mark.kubernetes, pytest.mark.timeout(1200)]
 
 
+def wait_until_roll_is_held(namespace, pod):
+    is_refusal = lambda line: f"delete Pod {pod} " in line and "The roll waits" in line
+    eventually(lambda: any(map(is_refusal, namespace.kubectl("events").out.splitlines())), f"the roll waits at {pod}", 120, pause=1)
+
+
+def wait_for_service(namespace, *pods):
+    def listed():
+        slices = namespace.get("endpointslices", "--selector", "kubernetes.io/service-name=corelog-bootstrap")["items"]
+        return {it["targetRef"]["name"] for one in slices for it in one["endpoints"] or [] if it["conditions"]["ready"]}
+
+    eventually(lambda: listed() == set(pods), f"the bootstrap service lists {pods}", 120, pause=1)
+
+
 def test_without_values_one_node_serves_and_its_data_outlasts_the_release(namespace, release):
     assert release.follow("install").out.endswith("hello\n")
     cluster_id = release.cluster_id()
     # Only an API server compiles the policy's expressions.
-    release.shell("helm template other ./chart -f chart/production.yaml --set controllers.separate=true -s templates/admission-policy.yaml | kubectl apply --dry-run=server -f -")
+    release.shell("helm template other ./chart -f chart/production.yaml -s templates/scale-down.yaml -s templates/roll.yaml | kubectl apply --dry-run=server -f -")
     release.follow("uninstall")
     release.shell("helm install corelog ./chart --wait --set-json 'config={\"ssl.key.password\": \"$(ROLE) $$\"}'")
     assert "password=$(ROLE) $$\n" in namespace.execute("corelog-0", "cat", "/mnt/shared/config/server.properties").out
@@ -97,75 +110,75 @@ def test_the_only_controller_is_recovered_from_a_broker(namespace, release):
 
 
 @pytest.mark.long
-def test_a_cluster_outlives_its_config_map_and_is_not_rolled_beside_a_pod_that_is_down(namespace, release):
-    release.set({"brokers.count": 3, "dnsDelaySeconds": 600}).install()
+def test_a_cluster_outlives_its_config_map(namespace, release):
+    release.set({"brokers.count": 3}).install()
     cluster_id = release.cluster_id()
     namespace.kubectl("delete", "configmap", "corelog-cluster")
     release.set({"brokers.count": 4}).follow("change")
     assert namespace.get("configmap", "corelog-cluster")["data"]["id"] == cluster_id
 
-    release.tool("console-producer", "--topic", "orders", input="kept\n")
-    release.lose_volumes("corelog-1")
-    release.wait_for_log("corelog-1", "Kafka Server started")
-    assert "A pod is not ready" in release.set({"pods.annotations": {"roll": "1"}}).follow("change", check=False).err
-    assert "A pod is not ready" in release.apply_template(check=False).err
-    release.shell("helm template corelog ./chart -f values.yaml --set upgradeWhileUnready=true | kubectl apply --dry-run=server -f -")
-
 
 @pytest.mark.long
-def test_the_bootstrap_service_has_a_broker_while_any_serves(namespace, release):
-    def wait_for_service(*pods):
-        def listed():
-            slices = namespace.get("endpointslices", "--selector", "kubernetes.io/service-name=corelog-bootstrap")["items"]
-            return {it["targetRef"]["name"] for one in slices for it in one["endpoints"] or [] if it["conditions"]["ready"]}
-
-        eventually(lambda: listed() == set(pods), f"the service lists {pods}", 120, pause=1)
-
+def test_the_bootstrap_service_has_one_broker_while_none_may_stop(namespace, release):
     values = {"brokers.count": 2, "controllers.separate": True, "replicationFactor": 2, "dnsDelaySeconds": 3600}
     release.set(values).install()
     release.tool("console-producer", "--topic", "orders", input="kept\n")
     release.replace("corelog-1")
     eventually(lambda: "when DNS caches have expired" in namespace.kubectl("events").out, "the reason in an event", 120, pause=1)
-    wait_for_service("corelog-0")
+    wait_for_service(namespace, "corelog-0")
     assert not namespace.evict("corelog-controller-0")
     release.replace("corelog-0")
-    wait_for_service("corelog-1")
-    release.wait_for_log("corelog-0", "Kafka Server started")
+    wait_for_service(namespace, "corelog-1")
+    eventually(lambda: 0 in release.replicas("orders", pod="corelog-1"), "node 0 is in sync", 120, pause=1)
 
-    release.replace("corelog-controller-0")
-    assert "A pod is not ready" in namespace.kubectl("rollout", "restart", "statefulset/corelog-controller", check=False).err
     release.lose_volumes(*(f"corelog-controller-{n}" for n in range(3)))
-    wait_for_service("corelog-0", "corelog-1")
+    wait_for_service(namespace, "corelog-0")
     assert not namespace.evict("corelog-0")
+    namespace.kubectl("rollout", "restart", "statefulset/corelog")
+    wait_until_roll_is_held(namespace, "corelog-1")
+    namespace.kubectl("scale", "statefulset/corelog", "--replicas=0")
+    eventually(lambda: not {"corelog-0", "corelog-1"} & release.pods().keys(), "the brokers are gone", 400, pause=1)
 
 
 @pytest.mark.long
-def test_a_roll_is_corrected_at_its_first_pod_and_not_interrupted_later(namespace, release):
-    upgrade = lambda **options: release.shell("helm upgrade corelog ./chart -f values.yaml", **options)
-    status = lambda: namespace.get("statefulset", "corelog")["status"]
+def test_a_broker_that_alone_is_cut_off_holds_a_roll_also_after_a_new_installation(namespace, release):
+    release.set({"brokers.count": 3, "dnsDelaySeconds": 0}).install()
+    release.follow("uninstall")
+    release.install()
+    before = release.pods()
+    with namespace.without_ports("corelog-0", 9093, 9094):
+        wait_for_service(namespace, "corelog-1", "corelog-2")
+        assert not namespace.evict("corelog-1")
+        namespace.kubectl("rollout", "restart", "statefulset/corelog")
+        wait_until_roll_is_held(namespace, "corelog-2")
+        assert release.pods() == before
+    release.shell("kubectl rollout status statefulset/corelog")
+    assert not before.items() & release.pods().items()
+
+
+@pytest.mark.long
+def test_a_roll_is_corrected_at_its_first_pod_and_waits_for_one_that_fails_later(namespace, release):
+    upgrade = lambda: release.shell("helm upgrade corelog ./chart -f values.yaml")
     release.set({"brokers.count": 3, "dnsDelaySeconds": 30}).install()
     release.tool("topics", "--create", "--topic", "orders")
     release.set({"config": {"num.partitions": "many"}})
     upgrade()
     release.wait_for_log("corelog-2", "num.partitions")
-    namespace.execute("corelog-0", "bash", "-c", "kill 1")
-    container = lambda: namespace.get("pod", "corelog-0")["status"]["containerStatuses"][0]
-    eventually(lambda: (it := container())["restartCount"] == 1 and it["ready"], "a restart with the old properties", 180, pause=1)
     release.replace("corelog-0")
     namespace.wait_until_ready("corelog-0")
-    eventually(lambda: status().get("readyReplicas") == 2, "two ready pods", 120, pause=1)
+
+    before = release.pods()
     release.set({"config": {"num.partitions": 2}})
     upgrade()
-    eventually(lambda: status().get("updatedReplicas") == 2 and status()["readyReplicas"] == 2, "the roll's second pod", 300, pause=1)
-    before = release.pods()
-    release.set({"config": {"num.partitions": 3}})
-    assert "A pod is not ready" in upgrade(check=False).err
-    assert "A pod is not ready" in namespace.kubectl("rollout", "restart", "statefulset/corelog", check=False).err
-    # The override is for one upgrade. This one changes no pod.
-    release.set({"config": {"num.partitions": 2}, "upgradeWhileUnready": True})
-    upgrade()
-    assert "A pod is not ready" in namespace.kubectl("rollout", "restart", "statefulset/corelog", check=False).err
-    assert release.pods() == before
+    eventually(lambda: release.pods().get("corelog-2") != before["corelog-2"], "the corrected pod", 120, pause=1)
+    release.wait_for_log("corelog-2", "Kafka Server started")
+    image = namespace.get("pod", "corelog-0")["spec"]["containers"][0]["image"]
+    namespace.kubectl("set", "image", "pod/corelog-0", "corelog=localhost/missing")
+    wait_until_roll_is_held(namespace, "corelog-1")
+    assert release.pods()["corelog-1"] == before["corelog-1"]
+    namespace.kubectl("set", "image", "pod/corelog-0", f"corelog={image}")
+    release.shell("kubectl rollout status statefulset/corelog")
+    assert not before.items() & release.pods().items()
 
 
 @pytest.mark.long
@@ -179,7 +192,7 @@ def test_one_node_gets_more_brokers_but_no_more_controllers(namespace, release):
         release.wait_for_log(pod, "The controllers cannot change")
     assert release.records("orders", 1) == ["hello"]
 
-    release.set({"controllers.count": 1, "dnsDelaySeconds": 0, "upgradeWhileUnready": True}).apply_template()
+    release.set({"controllers.count": 1, "dnsDelaySeconds": 0}).apply_template()
     release.replace("corelog-1", "corelog-2")
     release.shell("kubectl rollout status statefulset/corelog")
     assert (release.brokers(), release.records("orders", 1)) == ({0, 1, 2}, ["hello"])

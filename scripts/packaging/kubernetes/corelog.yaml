@@ -61,6 +61,7 @@ data:
     scripts=/etc/corelog/chart tls=/etc/corelog/tls users=/etc/corelog/users
     # It lasts as long as the pod. `corelog env:` reads server.properties here, and KAFKA_ variables override it.
     run=/mnt/shared/config
+    account=/var/run/secrets/kubernetes.io/serviceaccount
     id=${POD_NAME##*-}
     fail() { echo "$*" >&2; exit 1; }
     # The brokers to ask, without the one given. A name without a pod does no harm.
@@ -84,13 +85,25 @@ data:
     } >$run/client.properties
     # ask SECONDS BROKERS TOOL ARGUMENT...
     ask() { timeout "$1" corelog "$3" --bootstrap-server "$2" --command-config $run/client.properties "${@:4}"; }
-    # Prints the admin listener's response for a path. The image has no curl.
+    # api METHOD PATH [BODY [PATCH-TYPE]]: sets status and response.
+    api() {
+      local body=${3:-} host=$KUBERNETES_SERVICE_HOST
+      [[ $host != *:* ]] || host=[$host]
+      response=$(printf '%s %s HTTP/1.0\r\nAuthorization: Bearer %s\r\nContent-Type: application/%s\r\nContent-Length: %d\r\n\r\n%s' \
+        "$1" "$2" "$(cat $account/token)" "${4:-merge-patch+json}" ${#body} "$body" |
+        timeout 5 openssl s_client -quiet -connect "$host:$KUBERNETES_SERVICE_PORT" -servername kubernetes.default.svc \
+          -CAfile $account/ca.crt -verify_hostname kubernetes.default.svc -verify_return_error 2>/dev/null) || true
+      status=${response%%$'\r'*} status=${status#* } status=${status:-nothing}
+      [[ $status == 20* ]]
+    }
+    # get PATH [ADDRESS]: prints the response of a node's admin listener. The image has no curl.
     get() {
-      local request="GET $1 HTTP/1.0\r\n\r\n"
+      local request="GET $1 HTTP/1.0\r\n\r\n" host=${2:-127.0.0.1}
       if [ -d $tls ]; then
-        printf "$request" | openssl s_client -quiet -connect 127.0.0.1:9644 || true
+        [[ $host != *:* ]] || host=[$host]
+        printf "$request" | timeout 3 openssl s_client -quiet -connect "$host:9644" || true
       else
-        { printf "$request" >&3 && cat <&3; } 3<>/dev/tcp/127.0.0.1/9644 || true
+        timeout 3 bash -c '{ printf "$0" >&3 && cat <&3; } 3<>"/dev/tcp/$1/9644"' "$request" "$host" || true
       fi
     } 2>/dev/null
     is_ok() { [[ $1 == HTTP/1.?\ 200* ]]; }
@@ -101,9 +114,19 @@ data:
       { : <>/dev/tcp/127.0.0.1/9644; } 2>/dev/null || fail "$(cat $run/waits 2>/dev/null || echo "corelog does not listen yet.")"
       exit
     fi
-    response=$(get /ready)
-    [ -n "$response" ] || fail "/ready does not answer."
-    is_ok "$response" || fail "${response##*$'\n'}"
+    is_cut_off() { [[ $1 == *'membership="cut_off"'* ]]; }
+    # Without a quorum all brokers are cut off, and go on serving. The first of them stays in the bootstrap service.
+    # Only the API server can tell that from the case that this broker alone has lost its network.
+    is_needed_without_quorum() {
+      local other address
+      api GET "/apis/discovery.k8s.io/v1/namespaces/$POD_NAMESPACE/endpointslices?labelSelector=kubernetes.io/service-name%3D$CLUSTER_NAME-bootstrap" || return
+      read -r other address < <(sed 's/"addresses":/\n/g' <<<"$response" |
+        sed -En 's/^\["([^"]+)".*"ready":true.*"targetRef":[^}]*"name":"[^"]*-([0-9]+)".*/\2 \1/p' | grep -v "^$id " | sort -n) || return 0
+      ((other > id)) && is_cut_off "$(get /ready "$address")"
+    }
+    answer=$(get /ready)
+    [ -n "$answer" ] || fail "/ready does not answer."
+    is_ok "$answer" || { is_cut_off "$answer" && is_needed_without_quorum; } || fail "${answer##*$'\n'}"
     [ ! -e $run/users-pending ] || fail "The users' passwords are not set yet."
   resize.sh: |
     # resize.sh drain COUNT    moves all replicas off the brokers with an id of COUNT or more
@@ -180,21 +203,9 @@ data:
   volume.sh: |
     # Decides whether an empty volume may be formatted. The config map NAME-cluster is the evidence: it has the cluster
     # id, the controllers, and a key for each node that has had a volume. The pods write it, so no upgrade resets it.
-    account=/var/run/secrets/kubernetes.io/serviceaccount
     record=$CLUSTER_NAME-cluster
     record_path=/api/v1/namespaces/$POD_NAMESPACE/configmaps/$record
     controllers="$CONTROLLERS in $CONTROLLER_PODS"
-    # api METHOD PATH [BODY [PATCH-TYPE]]: sets status and response.
-    api() {
-      local body=${3:-} host=$KUBERNETES_SERVICE_HOST
-      [[ $host != *:* ]] || host=[$host]
-      response=$(printf '%s %s HTTP/1.0\r\nAuthorization: Bearer %s\r\nContent-Type: application/%s\r\nContent-Length: %d\r\n\r\n%s' \
-        "$1" "$2" "$(cat $account/token)" "${4:-merge-patch+json}" ${#body} "$body" |
-        timeout 5 openssl s_client -quiet -connect "$host:$KUBERNETES_SERVICE_PORT" -servername kubernetes.default.svc \
-          -CAfile $account/ca.crt -verify_hostname kubernetes.default.svc -verify_return_error 2>/dev/null) || true
-      status=${response%%$'\r'*} status=${status#* } status=${status:-nothing}
-      [[ $status == 20* ]]
-    }
     field() { [[ ! $response =~ \""$1"\":\"?([^\",]*) ]] || echo "${BASH_REMATCH[1]}"; }
     # Reads the config map, after making or completing it. Of several pods the first wins, by resourceVersion.
     read_record() {
@@ -278,7 +289,7 @@ data:
       done
     }
 ---
-# For volume.sh.
+# For volume.sh and probe.sh.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -289,6 +300,7 @@ metadata:
 rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [corelog-cluster], verbs: [get, create, patch]}
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [corelog], verbs: [get]}
+  - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -61,16 +61,14 @@ impl Readiness {
         self.dns_caches_expire_at.set(Instant(0));
     }
 
-    /// Whether this broker serves, and the bootstrap service might have no other.
+    /// Whether this broker is active, and the bootstrap service might have no other.
     pub(crate) fn is_needed_for_bootstrap(&self, out_of_sync: &OutOfSync) -> bool {
         match self.node.monitor().member().map(|member| member.standing()) {
             None => !self.node.is_controller() && !self.node.is_stopping(),
             Some(Standing::Active) => {
                 first_ready(&self.node.image(), out_of_sync) == Some(self.node.shared().identity.node_id)
             }
-            // It cannot know which others run. Without a quorum, leaders go on serving.
-            Some(Standing::CutOff) => true,
-            Some(Standing::Joining | Standing::Fenced | Standing::ShuttingDown) => false,
+            Some(Standing::Joining | Standing::Fenced | Standing::CutOff | Standing::ShuttingDown) => false,
         }
     }
 }

@@ -8,6 +8,7 @@ use corelog_ring::net::{self, Stream};
 use corelog_ring::runtime;
 use corelog_security::transport::{TlsStream, Transport};
 use corelog_server::local::LocalNode;
+use corelog_server::monitor::Standing;
 use http::{Method, StatusCode};
 use serde_json::json;
 use std::net::SocketAddr;
@@ -90,7 +91,10 @@ impl Agent {
     fn check_ready(&self) -> Result<(), String> {
         self.readiness.check_started()?;
         let Err(reason) = self.readiness.check_dns_caches() else { return Ok(()) };
-        if !self.readiness.is_needed_for_bootstrap(&OutOfSync::new()) && !self.leads_behind_own_service() {
+        // Without a quorum leaders go on serving, and none knows which others run.
+        let is_cut_off = self.node.monitor().member().is_some_and(|member| member.standing() == Standing::CutOff);
+        if !(is_cut_off || self.readiness.is_needed_for_bootstrap(&OutOfSync::new()) || self.leads_behind_own_service())
+        {
             return Err(reason);
         }
         self.readiness.stop_waiting_for_dns_caches();

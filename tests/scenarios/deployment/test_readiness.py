@@ -31,8 +31,8 @@ def test_restarted_brokers_wait_for_dns_caches_unless_no_other_is_ready(make_clu
     assert get(cluster[2], "/ready")[0] == 200
 
     cluster[100].stop()
-    wait_for_answer(cluster[1], "ready\n")
-    assert get(cluster[1], "/health")[0] == 503
+    for node in cluster.brokers:
+        wait_for_answer(node, 'membership="cut_off"')
     cluster[100].start()
     wait_for_answer(cluster[100], DNS_CACHES)
     wait_for_answer(cluster[1], DNS_CACHES)

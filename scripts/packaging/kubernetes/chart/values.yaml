@@ -42,12 +42,10 @@ config: {}
 # How long clients may keep a pod's old address: 30 s in CoreDNS, 30 s in the JVM, and a margin.
 # A restarted pod serves at once, but is not ready and gets no leaders back before.
 dnsDelaySeconds: 65
-# Whether an upgrade may begin while a pod is not ready. The roll then stops a second pod.
-upgradeWhileUnready: false
 clusterDomain: cluster.local
 
 scaleDown:
-  # Whether an admission policy refuses to remove brokers that were not drained, and to roll beside a pod that is down.
+  # Whether admission policies refuse to remove brokers that were not drained, and hold a roll while a pod is not ready.
   # It needs Kubernetes 1.30.
   guard: true
   # Only for helm template: the new brokers.count, once you have drained the others.

@@ -3,6 +3,7 @@ set -euo pipefail
 scripts=/etc/corelog/chart tls=/etc/corelog/tls users=/etc/corelog/users
 # It lasts as long as the pod. `corelog env:` reads server.properties here, and KAFKA_ variables override it.
 run=/mnt/shared/config
+account=/var/run/secrets/kubernetes.io/serviceaccount
 id=${POD_NAME##*-}
 
 fail() { echo "$*" >&2; exit 1; }
@@ -32,13 +33,26 @@ write_client_properties() {
 # ask SECONDS BROKERS TOOL ARGUMENT...
 ask() { timeout "$1" corelog "$3" --bootstrap-server "$2" --command-config $run/client.properties "${@:4}"; }
 
-# Prints the admin listener's response for a path. The image has no curl.
+# api METHOD PATH [BODY [PATCH-TYPE]]: sets status and response.
+api() {
+  local body=${3:-} host=$KUBERNETES_SERVICE_HOST
+  [[ $host != *:* ]] || host=[$host]
+  response=$(printf '%s %s HTTP/1.0\r\nAuthorization: Bearer %s\r\nContent-Type: application/%s\r\nContent-Length: %d\r\n\r\n%s' \
+    "$1" "$2" "$(cat $account/token)" "${4:-merge-patch+json}" ${#body} "$body" |
+    timeout 5 openssl s_client -quiet -connect "$host:$KUBERNETES_SERVICE_PORT" -servername kubernetes.default.svc \
+      -CAfile $account/ca.crt -verify_hostname kubernetes.default.svc -verify_return_error 2>/dev/null) || true
+  status=${response%%$'\r'*} status=${status#* } status=${status:-nothing}
+  [[ $status == 20* ]]
+}
+
+# get PATH [ADDRESS]: prints the response of a node's admin listener. The image has no curl.
 get() {
-  local request="GET $1 HTTP/1.0\r\n\r\n"
+  local request="GET $1 HTTP/1.0\r\n\r\n" host=${2:-127.0.0.1}
   if [ -d $tls ]; then
-    printf "$request" | openssl s_client -quiet -connect 127.0.0.1:9644 || true
+    [[ $host != *:* ]] || host=[$host]
+    printf "$request" | timeout 3 openssl s_client -quiet -connect "$host:9644" || true
   else
-    { printf "$request" >&3 && cat <&3; } 3<>/dev/tcp/127.0.0.1/9644 || true
+    timeout 3 bash -c '{ printf "$0" >&3 && cat <&3; } 3<>"/dev/tcp/$1/9644"' "$request" "$host" || true
   fi
 } 2>/dev/null
 is_ok() { [[ $1 == HTTP/1.?\ 200* ]]; }

@@ -1,21 +1,9 @@
 # Decides whether an empty volume may be formatted. The config map NAME-cluster is the evidence: it has the cluster
 # id, the controllers, and a key for each node that has had a volume. The pods write it, so no upgrade resets it.
-account=/var/run/secrets/kubernetes.io/serviceaccount
 record=$CLUSTER_NAME-cluster
 record_path=/api/v1/namespaces/$POD_NAMESPACE/configmaps/$record
 controllers="$CONTROLLERS in $CONTROLLER_PODS"
 
-# api METHOD PATH [BODY [PATCH-TYPE]]: sets status and response.
-api() {
-  local body=${3:-} host=$KUBERNETES_SERVICE_HOST
-  [[ $host != *:* ]] || host=[$host]
-  response=$(printf '%s %s HTTP/1.0\r\nAuthorization: Bearer %s\r\nContent-Type: application/%s\r\nContent-Length: %d\r\n\r\n%s' \
-    "$1" "$2" "$(cat $account/token)" "${4:-merge-patch+json}" ${#body} "$body" |
-    timeout 5 openssl s_client -quiet -connect "$host:$KUBERNETES_SERVICE_PORT" -servername kubernetes.default.svc \
-      -CAfile $account/ca.crt -verify_hostname kubernetes.default.svc -verify_return_error 2>/dev/null) || true
-  status=${response%%$'\r'*} status=${status#* } status=${status:-nothing}
-  [[ $status == 20* ]]
-}
 field() { [[ ! $response =~ \""$1"\":\"?([^\",]*) ]] || echo "${BASH_REMATCH[1]}"; }
 
 # Reads the config map, after making or completing it. Of several pods the first wins, by resourceVersion.

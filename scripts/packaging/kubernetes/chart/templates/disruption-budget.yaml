@@ -4,7 +4,7 @@
   {{- $names = append $names (print $.Release.Name .suffix) }}
   {{- $pods = add $pods .count }}
 {{- end }}
-{{- /* One for both StatefulSets: brokers stay ready without a quorum, but one that is evicted could not return. */ -}}
+{{- /* One for both StatefulSets: a broker that is evicted while the quorum is lost could not return. */ -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

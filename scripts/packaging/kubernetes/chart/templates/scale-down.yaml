@@ -33,3 +33,41 @@ spec:
             {{- include "corelog.mounts" $ | nindent 12 }}
 {{- end }}
 {{- end }}
+{{- if and .Values.scaleDown.guard (gt (int .Values.brokers.count) 1) }}
+{{- $global := printf "%s.%s.scale-down" $name .Release.Namespace }}
+---
+# helm template, kubectl scale and most rollbacks run no drain. Scaling to 0 only stops the cluster.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $global }}
+spec:
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: {{ quote .Release.Namespace }}}
+    resourceRules:
+      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [statefulsets, statefulsets/scale], resourceNames: [{{ $name }}]}
+  variables:
+    - {name: replicas, expression: "object.spec.?replicas.orValue(0)"}
+    - {name: brokers, expression: "int(object.metadata.?annotations[?'corelog/brokers'].orValue('0'))"}
+    - name: shrinks
+      expression: >-
+        (variables.replicas > 0 && variables.replicas < oldObject.spec.?replicas.orValue(0)) ||
+        variables.brokers < int(oldObject.metadata.?annotations[?'corelog/brokers'].orValue('0'))
+  validations:
+    - expression: "!variables.shrinks || object.metadata.?annotations[?'corelog/drained-to'].orValue('') == string(variables.replicas)"
+      message: Brokers must be drained before they are removed. Use helm upgrade, or see docs/start/KUBERNETES.md#add-or-remove-brokers
+    {{- /* The count here may be that of a refused change, and so lower than the cluster's. */}}
+    - expression: >-
+        request.?subResource.orValue('') != 'scale' || variables.replicas in [0, int(oldObject.spec.?replicas.orValue(0))] ||
+        (oldObject.spec.?replicas.orValue(0) == 0 && variables.replicas >= {{ .Values.brokers.count }})
+      message: Scale only to 0 and back. For another number of brokers, change brokers.count
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $global }}
+spec:
+  policyName: {{ $global }}
+  validationActions: [Deny]
+{{- end }}

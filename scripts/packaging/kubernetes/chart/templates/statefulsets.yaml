@@ -7,18 +7,17 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "corelog.metadata" (list $ .suffix) | nindent 2 }}
-  {{- if or $isBroker $.Values.upgradeWhileUnready }}
+  {{- if or $isBroker $.Values.scaleDown.guard }}
   annotations:
+    {{- if $.Values.scaleDown.guard }}
+    corelog/guard: "true"
+    {{- end }}
     {{- if $isBroker }}
     {{- /* Unlike replicas, it stays while the set is scaled to 0. */}}
     corelog/brokers: {{ quote .count }}
     {{- if or $.Values.scaleDown.drainedTo (include "corelog.shrinks" $) }}
     corelog/drained-to: {{ quote .count }}
     {{- end }}
-    {{- end }}
-    {{- if $.Values.upgradeWhileUnready }}
-    {{- /* It counts only for the update that changes it. */}}
-    corelog/upgrade-while-unready: {{ toJson (list $.Chart.Version $.Values) | sha256sum | quote }}
     {{- end }}
   {{- end }}
 spec:
