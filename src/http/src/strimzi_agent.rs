@@ -3,7 +3,8 @@
 use crate::admin::bind;
 use crate::http_server::{self, Connection, Handler, Limits, Request, Response, status_response};
 use crate::readiness::{self, OutOfSync, Readiness};
-use corelog_config::{AdminListener, Listeners, SecuritySettings};
+use corelog_config::{AdminListener, Listeners, ReplicaSelector, SecuritySettings};
+use corelog_metadata::PartitionRegistration;
 use corelog_ring::net::{self, Stream};
 use corelog_ring::runtime;
 use corelog_security::transport::{TlsStream, Transport};
@@ -93,7 +94,9 @@ impl Agent {
         let Err(reason) = self.readiness.check_dns_caches() else { return Ok(()) };
         // Without a quorum leaders go on serving, and none knows which others run.
         let is_cut_off = self.node.monitor().member().is_some_and(|member| member.standing() == Standing::CutOff);
-        if !(is_cut_off || self.readiness.is_needed_for_bootstrap(&OutOfSync::new()) || self.leads_behind_own_service())
+        if !(is_cut_off
+            || self.readiness.is_needed_for_bootstrap(&OutOfSync::new())
+            || self.is_needed_behind_own_service())
         {
             return Err(reason);
         }
@@ -102,10 +105,14 @@ impl Agent {
     }
 
     /// Strimzi's service for a single broker leaves it out while it is not ready.
-    fn leads_behind_own_service(&self) -> bool {
+    fn is_needed_behind_own_service(&self) -> bool {
         let shared = self.node.shared();
-        has_own_service(&shared.config.listeners)
-            && self.node.image().partitions().any(|(_, it)| it.leader == shared.identity.node_id)
+        let id = shared.identity.node_id;
+        // A leader sends consumers to an in-sync follower in their rack.
+        let serves_as_follower = self.node.live().replication.selector == ReplicaSelector::RackAware;
+        let has_clients =
+            |it: &PartitionRegistration| it.leader == id || (serves_as_follower && it.replicas.contains(&id));
+        has_own_service(&shared.config.listeners) && self.node.image().partitions().any(|(_, it)| has_clients(it))
     }
 }
 
