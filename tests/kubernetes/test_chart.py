@@ -226,3 +226,13 @@ def test_brokers_are_removed_only_after_a_drain(namespace, release):
     assert "Scale only to 0 and back" in namespace.kubectl("scale", "statefulset/corelog", "--replicas=1", check=False).err
     assert "must be drained" in release.set({"brokers.count": 3}).apply_template(check=False).err
     namespace.kubectl("scale", "statefulset/corelog", "--replicas=4")
+
+
+@pytest.mark.long
+def test_a_broker_is_drained_also_while_the_statefulset_is_deleted(namespace, release):
+    release.set({"brokers.count": 2}).install()
+    release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "1")
+    release.tool("console-producer", "--topic", "single", input="only on 1\n")
+    namespace.kubectl("delete", "statefulset", "corelog", "--cascade=orphan")
+    release.set({"brokers.count": 1}).follow("change")
+    assert (release.brokers(), release.records("single", 1)) == ({0}, ["only on 1"])

@@ -10,13 +10,13 @@ join_key_store() {
 # Sets each password that this pod has not set yet. A user whose key is removed stays.
 set_passwords() {
   local file name password
-  for file in $users/*; do
+  for file in $users/* $users/.[!.]*; do
     name=${file##*/}
-    [ "$name" != corelog-node ] && ! cmp -s "$file" "$run/users/$name" || continue
+    [[ -f $file && $name != corelog-node ]] && ! cmp -s "$file" "$run/users/$name" || continue
     cp "$file" $run/password
     password=$(<$run/password)
-    if [[ -z $password || $password == *[,[:cntrl:]]* ]]; then
-      echo "The password of $name is not set: it is empty, or has a comma or a control character."
+    if [[ -z $password || $password == *[,[:cntrl:]]* || $password == " "* || $password == *" " ]]; then
+      echo "The password of $name is not set: it is empty, has a comma or a control character, or begins or ends with a space."
     else
       echo "SCRAM-SHA-512=password=${password//\\/\\\\}" >$run/password.properties
       ask 30 "$(brokers_except none)" configs --alter --user "$name" --add-config-file $run/password.properties || return

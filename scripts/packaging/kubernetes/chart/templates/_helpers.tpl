@@ -51,9 +51,11 @@ mqtt: {{ if .Values.tls.secretName }}8883{{ else }}1883{{ end }}
 
 {{- /* Not empty if Helm sees that this upgrade removes brokers. helm template sees nothing. */}}
 {{- define "corelog.shrinks" -}}
+{{- if .Release.IsUpgrade }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- if and $running .Release.IsUpgrade }}
-{{- $brokers := max $running.spec.replicas (dig "metadata" "annotations" "corelog/brokers" 0 $running) }}
-{{- if gt $brokers (int .Values.brokers.count) }}yes{{ end }}
+{{- $brokers := max (dig "spec" "replicas" 0 $running) (dig "metadata" "annotations" "corelog/brokers" 0 $running) }}
+{{- /* While the volumes grow, the pods run without their StatefulSet. */}}
+{{- $firstLeaving := lookup "v1" "Pod" .Release.Namespace (printf "%s-%d" .Release.Name (int .Values.brokers.count)) }}
+{{- if or $firstLeaving (gt $brokers (int .Values.brokers.count)) }}yes{{ end }}
 {{- end }}
 {{- end }}
