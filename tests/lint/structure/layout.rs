@@ -61,7 +61,7 @@ pub const MODULES: &[(&str, &[&str])] = &[
             "service",
         ],
     ),
-    ("http", &["http_server", "users", "admin", "registry", "strimzi_agent"]),
+    ("http", &["http_server", "users", "readiness", "admin", "registry", "strimzi_agent"]),
     (
         "cli",
         &[
