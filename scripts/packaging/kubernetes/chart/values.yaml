@@ -32,7 +32,7 @@ controllers:
     size: 10Gi
     className: ""
 
-# The replicas of new topics, internal ones too. From 3 on, min.insync.replicas is 2. With auto it is 1 if there is one
+# The replicas of new topics, and of internal ones up to 3. From 3 on, min.insync.replicas is 2. With auto it is 1 if there is one
 # controller, and otherwise 3.
 replicationFactor: auto
 
@@ -40,7 +40,7 @@ replicationFactor: auto
 config: {}
 
 # How long clients may keep a pod's old address: 30 s in CoreDNS, 30 s in the JVM, and a margin.
-# A restarted pod serves at once, but is not ready and gets no leaders back before.
+# A restarted pod serves at once, but for this long it is not ready and gets no leaders back.
 dnsDelaySeconds: 65
 clusterDomain: cluster.local
 
