@@ -41,6 +41,7 @@ BUGS = [
         "self.recovery_allows_vote(contested, log_end)",
         "true",
     ),
+    ("an added static voter votes before a leader lists it", "membership.rs", "response.error != ErrorCode::VoterNotFound", "true"),
     ("a removed leader counts its own vote", "election.rs", "self.is_voter().then_some(candidate.id)", "Some(candidate.id)"),
     (
         "a voter change does not wait for the previous one",

@@ -11,12 +11,6 @@ pub enum RoleError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error(
-        "controller.quorum.voters names the nodes {static_voters:?}, but node {own} has been the only voter: the new \
-         voters could overwrite its metadata. Name only this node, upgrade to kraft.version=1 and add the others with \
-         kafka-metadata-quorum.sh add-controller (docs/cluster/CONTROLLERS.md)"
-    )]
-    VotersAdded { static_voters: Vec<i32>, own: i32 },
-    #[error(
         "the metadata log in {0} names no voters. Set controller.quorum.voters, and keep it until kraft.version is 1. \
          A new controller that joins a quorum needs controller.quorum.bootstrap.servers instead"
     )]
@@ -26,12 +20,11 @@ pub enum RoleError {
 /// The configuration to run with: a node whose properties name no other is not standalone if its metadata does. Blocking.
 ///
 /// # Errors
-/// Voters in the properties with which the quorum would lose its log, or never elect a leader.
+/// Voters in the properties with which the quorum would never elect a leader.
 pub fn resolve_role(config: Config, metadata: Option<&Peeked>) -> Result<Config, RoleError> {
     let (own, given) = (config.node.node_id, StoreConfig::of(&config));
-    let static_voters: Vec<i32> = given.static_voters.iter().map(|id| id.0).collect();
     let logged = metadata.map(Peeked::voters).unwrap_or_default();
-    let has_no_voters = logged.is_empty() && static_voters.is_empty();
+    let has_no_voters = logged.is_empty() && given.static_voters.is_empty();
     let has_other_brokers = metadata.is_some_and(|found| found.image().brokers().any(|broker| broker.id.0 != own));
     let is_in_cluster =
         has_other_voters(&config, metadata) || (has_other_brokers && !config.listeners.controller.is_empty());
@@ -40,10 +33,6 @@ pub fn resolve_role(config: Config, metadata: Option<&Peeked>) -> Result<Config,
         return Ok(config);
     }
     let previous = if logged.is_empty() { store::stored_voters(&config.metadata_log_dir) } else { Vec::new() };
-    // Empty new voters would be a majority, and could elect a leader without this node's log.
-    if previous == [own] && static_voters.len() > 2 {
-        return Err(RoleError::VotersAdded { static_voters, own });
-    }
     if has_no_voters && (previous == [own] || !given.joins_quorum) {
         return Err(RoleError::NoVoters(config.metadata_log_dir));
     }

@@ -1,8 +1,9 @@
-//! Faults after which two histories share a cluster id: a voter is formatted again, or a quorum is recovered from one log.
+//! Faults after which two histories can share a cluster id: a voter is formatted again, a quorum is recovered from one log,
+//! or static voters are added.
 
 use crate::disk::Disk;
 use crate::replica::{Election, RECOVERY_EPOCH_STEP, Replica, VoterSet};
-use crate::scenario::{append, converge};
+use crate::scenario::{append, as_static, converge};
 use crate::world::World;
 use corelog_base::{LeaderEpoch, Uuid};
 use std::time::Duration;
@@ -63,4 +64,32 @@ pub fn recover_quorum(world: &mut World, survivor: usize) {
         let is_superseded = node.replica().is_some_and(Replica::is_superseded);
         assert!(follows || is_superseded, "node {} neither follows the recovered quorum nor has withdrawn", node.id);
     }
+}
+
+/// Two empty nodes name themselves as static voters beside the only one, which commits alone until its restart.
+pub fn add_static_voters(world: &mut World, leader: usize) {
+    world.note(leader, "static voters added");
+    let added = [1, 2].map(|step| (leader + step) % world.nodes.len());
+    let voters = VoterSet::from_iter([leader, added[0], added[1]].map(|node| as_static(&world.nodes[node].voter())));
+    for node in added {
+        world.crash(node);
+        let directory = world.nodes[node].disk.directory;
+        world.nodes[node].disk =
+            Disk { directory, static_voters: voters.clone(), needs_recovery: true, ..Disk::default() };
+        world.start(node);
+    }
+    for _ in 0..10 {
+        append(world);
+        let pause = world.random.up_to_ms(500);
+        world.run_for(pause);
+    }
+    append(world);
+    let before_crash = world.random.up_to_ms(20);
+    world.run_for(before_crash);
+    world.crash(leader);
+    let away = world.random.up_to_ms(10_000);
+    world.run_for(away);
+    world.nodes[leader].disk.static_voters = voters;
+    world.start(leader);
+    converge(world);
 }

@@ -35,6 +35,7 @@ const SITUATIONS: &[&str] = &[
     "quorum recovered",
     "snapshot installed",
     "snapshot refused",
+    "static voters added",
     "superseded",
     "voter added",
     "voter formatted again",

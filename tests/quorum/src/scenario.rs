@@ -34,6 +34,10 @@ pub fn run(seed: u64, trace: bool) -> BTreeMap<&'static str, u64> {
     world.counts
 }
 
+pub fn as_static(voter: &Voter) -> Voter {
+    Voter { key: ReplicaKey { directory: Uuid::ZERO, ..voter.key }, kraft_versions: (0, 0), ..voter.clone() }
+}
+
 fn format(random: &mut Random) -> Vec<Node> {
     let (voter_count, is_static) = (random.pick(&[1, 3, 3, 3, 4, 5, 5]), random.percent(40));
     let node_count = (voter_count + random.below(3)).max(3);
@@ -43,11 +47,6 @@ fn format(random: &mut Random) -> Vec<Node> {
     };
     let mut nodes: Vec<_> = (0..node_count).map(node).collect();
     let voters: VoterSet = nodes[..voter_count].iter().map(Node::voter).collect();
-    let as_static = |voter: &Voter| Voter {
-        key: ReplicaKey { directory: Uuid::ZERO, ..voter.key },
-        kraft_versions: (0, 0),
-        ..voter.clone()
-    };
     for node in &mut nodes {
         if is_static {
             node.disk.static_voters = voters.iter().map(as_static).collect();
@@ -116,6 +115,9 @@ pub fn converge(world: &mut World) -> usize {
 /// How a healthy quorum takes one fault.
 fn check_single_fault(world: &mut World, leader: usize) {
     let voters = world.nodes[leader].disk.voters(&world.history);
+    if voters.len() == 1 && voters[0].key.directory.is_zero() {
+        return disasters::add_static_voters(world, leader);
+    }
     if world.nodes.iter().filter(|node| voters.includes(node.key())).count() <= voters.majority() {
         return;
     }

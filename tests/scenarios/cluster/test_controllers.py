@@ -36,12 +36,6 @@ def add_voter(cluster, node):
     tool("metadata-quorum", "--bootstrap-server", cluster.address, "--command-config", node.file, "add-controller")
 
 
-def refusal(node):
-    said = run(node.command(), check=False)
-    assert said.code == 1
-    return said.err
-
-
 def health(node):
     return json.loads(get(node, "/health")[1])
 
@@ -123,7 +117,6 @@ def test_a_standalone_node_grows_into_a_cluster(make_cluster, has_static_voter):
     first.stop()
     others = [cluster.add_broker().combine() for _ in range(2)]
     if has_static_voter:
-        assert "could overwrite its metadata" in refusal(first)
         first.configure(controller_quorum_voters=f"1@{first.controller_address}")
     find_by_bootstrap_servers(cluster)
     first.start(listeners=listeners)

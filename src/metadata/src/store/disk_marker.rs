@@ -30,8 +30,8 @@ fn identity(path: &Path) -> io::Result<String> {
 pub enum Verdict {
     /// Nothing suggests a loss. The records before this offset are known to be committed.
     Intact(Offset),
-    /// Why it may have lost votes or records.
-    Suspect(&'static str),
+    /// Why it may have lost votes or records, and the offset before which its records are known to be committed.
+    Suspect(&'static str, Offset),
     /// It must take no part in the quorum.
     Superseded,
 }
@@ -50,43 +50,54 @@ pub fn committed(dir: &Path) -> Result<Offset, StoreError> {
         Err(error) if errno::is_lack_of_resources(&error) => return Err(StoreError::io(&path, error)),
         read => read.ok().flatten().unwrap_or_default(),
     };
-    Ok(Offset(text.split_once(COMMITTED).and_then(|(_, offset)| offset.trim().parse().ok()).unwrap_or(0)))
+    Ok(committed_in(&text))
+}
+
+fn committed_in(text: &str) -> Offset {
+    Offset(text.split_once(COMMITTED).and_then(|(_, offset)| offset.trim().parse().ok()).unwrap_or(0))
 }
 
 /// Judges a directory whose log ends at `end`. Blocking.
 pub fn check(dir: &Path, end: Offset) -> Result<Verdict, StoreError> {
     use Verdict::{Intact, Suspect};
+    let suspect = |why| Suspect(why, Offset::ZERO);
     let path = dir.join(DISK_MARKER);
     let failed = |error| StoreError::io(&path, error);
     let text = read(&path).map_err(failed)?;
     Ok(match text.as_deref().map(str::trim) {
         Some(TRUSTED) => Intact(Offset::ZERO),
-        Some(RESTORED) => Suspect("it is marked as restored"),
+        Some(text) if text.starts_with(RESTORED) => Suspect("it is marked as restored", committed_in(text).min(end)),
         Some(SUPERSEDED) => Verdict::Superseded,
-        None if end == Offset::ZERO => Suspect("it is empty"),
-        _ if !fs::exists(&dir.join(QUORUM_STATE)) => Suspect("quorum-state is missing"),
+        None if end == Offset::ZERO => suspect("it is empty"),
+        _ if !fs::exists(&dir.join(QUORUM_STATE)) => suspect("quorum-state is missing"),
         // Apache Kafka or a standalone node wrote the directory.
         None => Intact(Offset::ZERO),
         Some(text) => match text.strip_prefix(&identity(&path).map_err(failed)?).and_then(|rest| rest.parse().ok()) {
-            Some(committed) if end < Offset(committed) => Suspect("it has lost committed records"),
+            Some(committed) if end < Offset(committed) => suspect("it has lost committed records"),
             Some(committed) => Intact(Offset(committed)),
-            None => Suspect("its files are copies"),
+            None => suspect("its files are copies"),
         },
     })
 }
 
-/// Replaces the marker. `committed` is an offset that the log will always reach; `None` while it recovers. Blocking.
-pub fn write(dir: &Path, committed: Option<Offset>) -> Result<(), StoreError> {
+/// Replaces the marker. `committed` is an offset that the log will always reach. Blocking.
+pub fn write(dir: &Path, committed: Offset) -> Result<(), StoreError> {
+    replace(dir, |file| Ok(format!("{}{committed}\n", identity(file)?)))
+}
+
+/// Marks the directory as recovering. No leader may replace the records before `committed`. Blocking.
+pub fn write_restored(dir: &Path, committed: Offset) -> Result<(), StoreError> {
+    let suffix = if committed > Offset::ZERO { format!(" {COMMITTED}{committed}") } else { String::new() };
+    replace(dir, |_| Ok(format!("{RESTORED}{suffix}\n")))
+}
+
+fn replace(dir: &Path, text: impl FnOnce(&Path) -> io::Result<String>) -> Result<(), StoreError> {
     let path = dir.join(DISK_MARKER);
     let temporary = path.with_extension("tmp");
     let replace = || {
         fs::remove_file(&temporary)?;
         let file = File::open(&temporary, OpenMode::Create)?;
-        let text = match committed {
-            Some(offset) => format!("{}{offset}\n", identity(&temporary)?),
-            None => format!("{RESTORED}\n"),
-        };
-        file.write_at(text.as_bytes(), 0)?;
+        file.write_at(text(&temporary)?.as_bytes(), 0)?;
         file.sync_data()?;
         fs::rename(&temporary, &path)
     };
@@ -120,14 +131,16 @@ mod tests {
         let (dir, path) = (dir.path(), dir.path().join(DISK_MARKER));
         let verdict = |end| match check(dir, Offset(end)).unwrap() {
             Verdict::Intact(_) | Verdict::Superseded => None,
-            Verdict::Suspect(why) => Some(why),
+            Verdict::Suspect(why, _) => Some(why),
         };
         assert_eq!((verdict(0), verdict(9)), (Some("it is empty"), Some("quorum-state is missing")));
         std::fs::write(dir.join(QUORUM_STATE), "").unwrap();
         assert_eq!(verdict(9), None, "taken over from Apache Kafka");
-        write(dir, None).unwrap();
-        assert_eq!(verdict(9), Some("it is marked as restored"));
-        write(dir, Some(Offset(7))).unwrap();
+        for (written, read) in [(0, 0), (7, 7), (10, 9)] {
+            write_restored(dir, Offset(written)).unwrap();
+            assert_eq!(check(dir, Offset(9)).unwrap(), Verdict::Suspect("it is marked as restored", Offset(read)));
+        }
+        write(dir, Offset(7)).unwrap();
         assert_eq!((verdict(7), verdict(6)), (None, Some("it has lost committed records")));
         assert_eq!(check(dir, Offset(9)).unwrap(), Verdict::Intact(Offset(7)));
         advance(dir, Offset(10)).unwrap();
@@ -136,7 +149,7 @@ mod tests {
             (Verdict::Intact(Offset(10)), Offset(10))
         );
         let backup = std::fs::read(&path).unwrap();
-        write(dir, Some(Offset(8))).unwrap();
+        write(dir, Offset(8)).unwrap();
         for len in 0..=backup.len() {
             std::fs::write(&path, &backup[..len]).unwrap();
             assert_eq!(verdict(9), Some("its files are copies"));

@@ -46,6 +46,6 @@ pub fn force_epoch(
     log.close()?;
     let voters = voter.is_none().then(|| vec![node]);
     QuorumState { leader: node, epoch, voted: BrokerId::NONE, voted_directory: Uuid::ZERO, voters }.write(&dir)?;
-    disk_marker::write(&dir, Some(end))?;
+    disk_marker::write(&dir, end)?;
     Ok(end)
 }

@@ -234,11 +234,7 @@ impl ObservedLog {
         let image = self.committed_image().filter(is_new).filter(|_| self.unwritten.is_empty())?.clone();
         let (dir, committed) = (self.store.dir.clone(), image.offset().plus(1));
         let is_first = self.marked.replace(image).is_none();
-        Some(
-            move || {
-                if is_first { disk_marker::write(&dir, Some(committed)) } else { disk_marker::advance(&dir, committed) }
-            },
-        )
+        Some(move || if is_first { disk_marker::write(&dir, committed) } else { disk_marker::advance(&dir, committed) })
     }
 
     /// Where the applied records would end after [`Self::truncate`]; `None` if they all stay.

@@ -41,21 +41,32 @@ pub(super) async fn open(store: &StoreConfig, peeked: Option<Peeked>) -> Result<
     let log = open_log(store, peeked).await?;
     let (dir, index) = (log.dir().to_owned(), convert::log_index(&log));
     let end = index.end().offset;
+    let (own, has_other_voters) = (store.node_id, index.voters.is_none() && store.static_voters.len() > 1);
     let inspect = move || -> Result<_, StoreError> {
-        let verdict = disk_marker::check(&dir, end)?;
-        if matches!(verdict, Verdict::Suspect(_)) {
+        let (stored, verdict) = (QuorumState::read(&dir)?, disk_marker::check(&dir, end)?);
+        // An only voter has committed all that it wrote. The added voters may have begun another log without it.
+        let has_grown = has_other_voters && stored.as_ref().is_some_and(|it| it.voters.as_deref() == Some(&[own]));
+        let verdict = match verdict {
+            Verdict::Intact(_) if has_grown => Verdict::Intact(end),
+            Verdict::Suspect(why, _) if has_grown => Verdict::Suspect(why, end),
+            other => other,
+        };
+        match verdict {
             // Before the first fetch, after which the log no longer looks empty.
-            disk_marker::write(&dir, None)?;
+            Verdict::Suspect(_, committed) => disk_marker::write_restored(&dir, committed)?,
+            // Before `quorum-state` names the added voters.
+            Verdict::Intact(committed) if has_grown => disk_marker::write(&dir, committed)?,
+            Verdict::Intact(_) | Verdict::Superseded => {}
         }
-        Ok((QuorumState::read(&dir)?, verdict))
+        Ok((stored, verdict))
     };
     let (stored, verdict) = runtime::blocking(inspect).await?;
     let (committed, needs_recovery) = match verdict {
         Verdict::Intact(committed) => (committed, false),
         Verdict::Superseded => (Offset::ZERO, false),
-        Verdict::Suspect(why) => {
+        Verdict::Suspect(why, committed) => {
             tracing::info!(dir = %log.dir().display(), "checking the metadata log with the other voters because {why}");
-            (Offset::ZERO, true)
+            (committed, true)
         }
     };
     let election = stored.map(convert::election).unwrap_or_default();
@@ -218,7 +229,7 @@ impl Quorum {
         let replaced_at = marked.filter(|(marked, at)| *marked > Offset::ZERO && now.since(*at) < interval);
         match replaced_at {
             Some(_) => runtime::Disk::of(&self.dir).run(move || disk_marker::advance(&dir, committed)).await?,
-            None => runtime::Disk::of(&self.dir).run(move || disk_marker::write(&dir, Some(committed))).await?,
+            None => runtime::Disk::of(&self.dir).run(move || disk_marker::write(&dir, committed)).await?,
         }
         self.state.borrow_mut().disk.marked = Some((committed, replaced_at.map_or(now, |(_, at)| at)));
         Ok(())

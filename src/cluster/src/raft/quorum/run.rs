@@ -234,6 +234,9 @@ fn explain(response: &Response, protocol: SecurityProtocol) -> Option<String> {
             "answered UNKNOWN_SERVER_ERROR: see its log. Until a controller has caught up, it serves only its super.users"
         }
         (E::InvalidVoterKey, _) => "has another node id or directory id than the voter: remove it and add it again",
+        (E::VoterNotFound, _) => {
+            "does not have this node among its voters. If you added voters, restart that node with the new controller.quorum.voters"
+        }
         (E::UnknownTopicId, _) => "has no metadata log: this is a broker's listener",
         (error, _) => return Some(format!("answered {}", error.name())),
     };

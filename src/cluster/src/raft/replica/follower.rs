@@ -27,6 +27,8 @@ pub(super) struct Follower {
     pub caught_up: bool,
     /// The leader has accepted this voter's directory id and endpoints.
     pub announced: bool,
+    /// Whether the leader has this replica among its voters; `None` until it has said so.
+    pub is_listed: Option<bool>,
 }
 
 impl Replica {
@@ -37,6 +39,14 @@ impl Replica {
     /// Whether the local high watermark has reached one of the current leader.
     pub fn is_caught_up(&self) -> bool {
         self.active_epoch().is_some() || matches!(&self.role, Role::Follower(follower) if follower.caught_up)
+    }
+
+    /// Static voters come from each node's properties, so the leader may have fewer than this replica.
+    pub(super) fn is_listed(&self) -> Option<bool> {
+        match &self.role {
+            Role::Follower(follower) if self.log.voters.is_none() && self.is_voter() => follower.is_listed,
+            _ => Some(true),
+        }
     }
 
     /// The leader is gone: grants pre-votes from now on, and stands after `wait`.
@@ -195,7 +205,7 @@ impl Replica {
         }
         if !batches.is_empty() {
             self.outbox.local(Action::AppendFetched(bytes));
-        } else if self.recovers_at_log_end() && end.epoch == self.election.epoch {
+        } else if self.recovers_at_log_end() && self.is_listed() == Some(true) && end.epoch == self.election.epoch {
             self.finish_recovery();
         }
         for batch in batches {

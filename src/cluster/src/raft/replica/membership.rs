@@ -236,10 +236,12 @@ impl Replica {
     /// A follower keeps its own entry up to date, and with `auto_join` replaces or adds it.
     pub(super) fn poll_own_membership(&mut self) {
         let Role::Follower(follower) = &self.role else { return };
-        if !follower.caught_up || !self.has_live_leader() || self.stopping || self.is_recovering() {
+        let (local, is_static) = (&self.config.local, self.log.voters.is_none());
+        // A recovering static voter asks too: its recovery ends only once the leader lists it.
+        let is_due = if self.is_recovering() { is_static && self.may_acknowledge() } else { follower.caught_up };
+        if !is_due || !self.has_live_leader() || self.stopping {
             return;
         }
-        let (local, is_static) = (&self.config.local, self.log.voters.is_none());
         let is_outdated = if is_static { !follower.announced } else { self.voters().is_outdated_for(local) };
         let request = match self.voters().by_id(local.key.id) {
             _ if self.is_voter() && is_outdated => {
@@ -260,6 +262,9 @@ impl Replica {
         self.pause(Channel::Membership, self.config.fetch_timeout / 4);
         if let Role::Follower(follower) = &mut self.role {
             follower.announced |= matches!(response.error, ErrorCode::None | ErrorCode::UnsupportedVersion);
+            if ![Response::UNREACHABLE, ErrorCode::NetworkException].contains(&response.error) {
+                follower.is_listed = Some(response.error != ErrorCode::VoterNotFound);
+            }
         }
     }
 }

@@ -72,9 +72,12 @@ impl Replica {
         !voters.is_empty() && (asked_at().all(|at| at.is_some()) || late + voters.majority() > voters.len())
     }
 
-    /// Whether only reaching the end of the leader's log is missing.
+    /// Whether only reaching the end of the leader's log is missing. A leader that does not list this voter commits without
+    /// it, so the added voters could elect a log that lacks those records.
     pub(super) fn recovers_at_log_end(&self) -> bool {
-        self.is_recovering() && (self.may_acknowledge() || self.voters().by_id(self.key().id).is_none())
+        self.is_recovering()
+            && self.is_listed() != Some(false)
+            && (self.may_acknowledge() || self.voters().by_id(self.key().id).is_none())
     }
 
     /// Whether a vote in `epoch` is safe for a candidate, possibly this replica, whose log ends at `log_end`.
