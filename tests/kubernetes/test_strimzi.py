@@ -140,21 +140,17 @@ def test_the_only_broker_does_not_wait_beside_a_separate_controller(namespace, s
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_outside, replicas, has_selector, is_ready", [
-    (False, "1:0", True, False), (True, "1:0", False, True), (True, "0:1", False, False), (True, "0:1", True, True),
-])
-def test_a_new_partition_ends_the_wait_only_for_clients_from_outside(namespace, strimzi_image, tmp_path, is_outside, replicas, has_selector, is_ready):
+@pytest.mark.parametrize("is_outside", [False, True])
+def test_a_broker_behind_its_own_service_does_not_wait(namespace, strimzi_image, tmp_path, is_outside):
     cluster = Cluster(namespace, strimzi_image, tmp_path, ["broker,controller", "broker"], **{"corelog.dns.cache.ms": 0})
     cluster.tool("kafka-0", "topics", "--create", "--topic", "older", "--replica-assignment", "0")
     files = wait_long_after_the_next_start(cluster, "kafka-1")
     if is_outside:
         files["server.config"] = files["server.config"].replace("PLAIN-9092://kafka-1.brokers", "PLAIN-9092://outside")
-    if has_selector:
-        files["server.config"] += "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n"
     namespace.apply(resource("ConfigMap", "kafka-1", data=files))
     cluster.replace("kafka-1")
     probe = lambda: namespace.execute("kafka-1", "/opt/kafka/kafka_readiness.sh", check=False)
-    eventually(lambda: "when DNS caches have expired" in (it := probe()).out + it.err, "the wait", 120, pause=1)
-    cluster.tool("kafka-0", "topics", "--create", "--topic", "t", "--replica-assignment", replicas)
-    eventually(lambda: "t-0" in namespace.execute("kafka-1", "ls", "/var/lib/kafka/data/kafka-log1").out, "the partition", pause=1)
-    assert (probe().code == 0) == is_ready
+    if is_outside:
+        namespace.wait_until_ready("kafka-1")
+    else:
+        eventually(lambda: "when DNS caches have expired" in (it := probe()).out + it.err, "the wait", 120, pause=1)

@@ -61,10 +61,14 @@ impl Readiness {
         self.dns_caches_expire_at.set(Instant(0));
     }
 
+    pub(crate) fn is_running_standalone(&self) -> bool {
+        !self.node.is_member() && !self.node.is_controller() && !self.node.is_stopping()
+    }
+
     /// Whether this broker is active, and the bootstrap service might have no other.
     pub(crate) fn is_needed_for_bootstrap(&self, out_of_sync: &OutOfSync) -> bool {
         match self.node.monitor().member().map(|member| member.standing()) {
-            None => !self.node.is_controller() && !self.node.is_stopping(),
+            None => self.is_running_standalone(),
             Some(Standing::Active) => {
                 first_ready(&self.node.image(), out_of_sync) == Some(self.node.shared().identity.node_id)
             }
@@ -76,6 +80,10 @@ impl Readiness {
 pub(crate) fn response(checked: Result<(), String>) -> Response {
     let status = if checked.is_ok() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let line = checked.err().unwrap_or_else(|| "ready".into());
+    text(status, &line)
+}
+
+pub(crate) fn text(status: StatusCode, line: &str) -> Response {
     http_server::response(status, "text/plain; charset=utf-8", format!("{line}\n"))
 }
 
@@ -85,11 +93,18 @@ fn first_ready(image: &MetadataImage, out_of_sync: &OutOfSync) -> Option<BrokerI
     active.min_by_key(|broker| (out_of_sync.contains_key(&broker.id), broker.epoch)).map(|broker| broker.id)
 }
 
-/// Replicas that a reassignment adds do not count: a drain would make all the other brokers unready.
-pub(crate) async fn out_of_sync(image: &MetadataImage) -> OutOfSync {
+/// Whether replicas that a reassignment adds are out of sync until they join the ISR.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AddingReplicas {
+    Count,
+    Ignore,
+}
+
+pub(crate) async fn out_of_sync(image: &MetadataImage, adding: AddingReplicas) -> OutOfSync {
     let mut counts = OutOfSync::new();
     for (seen, (_, partition)) in (1usize..).zip(image.partitions()) {
-        let is_behind = |id: &&BrokerId| !partition.isr.contains(id) && !partition.adding_replicas.contains(id);
+        let is_ignored = |id: &BrokerId| adding == AddingReplicas::Ignore && partition.adding_replicas.contains(id);
+        let is_behind = |id: &&BrokerId| !partition.isr.contains(id) && !is_ignored(id);
         partition.replicas.iter().filter(is_behind).for_each(|id| *counts.entry(*id).or_default() += 1);
         if seen % PARTITIONS_AT_ONCE == 0 {
             runtime::yield_now().await;

@@ -2,9 +2,8 @@
 
 use crate::admin::bind;
 use crate::http_server::{self, Connection, Handler, Limits, Request, Response, status_response};
-use crate::readiness::{self, OutOfSync, Readiness};
-use corelog_config::{AdminListener, Listeners, ReplicaSelector, SecuritySettings};
-use corelog_metadata::PartitionRegistration;
+use crate::readiness::{self, OutOfSync, Readiness, text};
+use corelog_config::{AdminListener, Listeners, SecuritySettings};
 use corelog_ring::net::{self, Stream};
 use corelog_ring::runtime;
 use corelog_security::transport::{TlsStream, Transport};
@@ -94,25 +93,13 @@ impl Agent {
         let Err(reason) = self.readiness.check_dns_caches() else { return Ok(()) };
         // Without a quorum leaders go on serving, and none knows which others run.
         let is_cut_off = self.node.monitor().member().is_some_and(|member| member.standing() == Standing::CutOff);
-        if !(is_cut_off
-            || self.readiness.is_needed_for_bootstrap(&OutOfSync::new())
-            || self.is_needed_behind_own_service())
-        {
+        // Strimzi's service for a single broker leaves it out while it is not ready, and clients are sent to any broker.
+        let is_behind_service = has_own_service(&self.node.shared().config.listeners);
+        if !(is_cut_off || is_behind_service || self.readiness.is_needed_for_bootstrap(&OutOfSync::new())) {
             return Err(reason);
         }
         self.readiness.stop_waiting_for_dns_caches();
         Ok(())
-    }
-
-    /// Strimzi's service for a single broker leaves it out while it is not ready.
-    fn is_needed_behind_own_service(&self) -> bool {
-        let shared = self.node.shared();
-        let id = shared.identity.node_id;
-        // A leader sends consumers to an in-sync follower in their rack.
-        let serves_as_follower = self.node.live().replication.selector == ReplicaSelector::RackAware;
-        let has_clients =
-            |it: &PartitionRegistration| it.leader == id || (serves_as_follower && it.replicas.contains(&id));
-        has_own_service(&shared.config.listeners) && self.node.image().partitions().any(|(_, it)| has_clients(it))
     }
 }
 
@@ -120,10 +107,6 @@ impl Agent {
 fn has_own_service(listeners: &Listeners) -> bool {
     let of_pod = listeners.advertised.iter().find(|it| it.name == listeners.inter_broker);
     of_pod.is_some_and(|of_pod| listeners.advertised.iter().any(|it| !it.host.starts_with(&of_pod.host)))
-}
-
-fn text(status: StatusCode, line: &str) -> Response {
-    http_server::response(status, "text/plain; charset=utf-8", format!("{line}\n"))
 }
 
 impl Handler for Agent {

@@ -1,8 +1,12 @@
 """`/ready`, the readiness probe of the chart's pods (docs/reference/HEALTH.md)."""
 
+import os
+
 import pytest
 
+from harness import paths
 from harness.cluster import CORELOG, wait_for
+from harness.loopfs import LoopFs
 from harness.observe import get
 
 pytestmark = [pytest.mark.corelog, pytest.mark.timeout(400)]
@@ -56,3 +60,24 @@ def test_of_brokers_that_all_lag_one_is_ready_and_a_move_is_no_lag(make_cluster)
         cluster[follower].start()
         wait_for_answer(cluster[follower], "replicas are out of sync")
     assert get(cluster[2], "/ready") == (200, "ready\n")
+
+
+@pytest.mark.loop_mount
+def test_the_oldest_broker_is_not_ready_with_a_full_disk(make_cluster):
+    cluster = make_cluster(CORELOG, CORELOG, controllers=[CORELOG])
+    disk = LoopFs(paths.SCRATCH / f"readiness-{os.getpid()}", "ext4", 32)
+    try:
+        cluster[1].log_dirs = [disk.path / "data"]
+        cluster[1].configure(metadata_log_dir=cluster[1].directory / "metadata")
+        for node in cluster.nodes:
+            node.start()
+        cluster.create_topic("t", [[1]])
+        wait_for_answer(cluster[1], "ready\n")
+        wait_for(lambda: cluster.produce("t", [b"x" * 900_000], acks=1) != 0, "the disk is full")
+        # The chart's probe looks for these words.
+        for text in "full_log_dirs=", 'phase="serving"', 'membership="active"':
+            wait_for_answer(cluster[1], text)
+        wait_for_answer(cluster[2], "ready\n")
+    finally:
+        cluster.close()
+        disk.remove()

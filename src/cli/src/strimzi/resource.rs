@@ -10,6 +10,7 @@ use serde_json::Value;
 pub(super) const OLD_RELEASE: &str =
     "This is of a release of Strimzi whose start script builds key stores. Upgrade to Strimzi 1.0 or later first";
 const GRACE_SECONDS_DEFAULT: u64 = 30;
+const DNS_CACHE_SECONDS: u64 = 65;
 
 /// `json` is one resource or a list.
 pub(super) fn check(json: &Value, findings: &mut Findings) -> Result<(), String> {
@@ -53,6 +54,15 @@ fn check_cluster(kafka: &Value, findings: &mut Findings) {
     }
     if spec["metricsConfig"]["type"] == "jmxPrometheusExporter" {
         notes.push("Port 9404 has the names of Strimzi's example rules. Rules of your own are not applied".into());
+    }
+    let has_services =
+        elements(&spec["listeners"]).any(|it| it["type"].as_str().is_some_and(|kind| kind != "internal"));
+    if has_services && spec["readinessProbe"]["initialDelaySeconds"].as_u64().is_none_or(|it| it < DNS_CACHE_SECONDS) {
+        notes.push(format!(
+            "With a listener that is not internal, pods do not wait for DNS caches, so a roll can pause clients as under \
+             Kafka. To avoid that, set configuration.publishNotReadyAddresses on each such listener, and \
+             spec.kafka.readinessProbe.initialDelaySeconds to {DNS_CACHE_SECONDS}"
+        ));
     }
     notes.extend(LogLevels::of(&entries(&spec["logging"]["loggers"], "").collect()).warning());
 }

@@ -122,6 +122,16 @@ fn an_ordinary_cluster_has_no_findings() {
 }
 
 #[test]
+fn a_listener_with_a_service_for_each_broker_is_noted_unless_the_probe_waits() {
+    for (kind, delay, count) in [("internal", 15, 0), ("nodeport", 15, 1), ("nodeport", 65, 0)] {
+        let listener = json!({"name": "a", "port": 9094, "type": kind});
+        let input = kafka(json!({"listeners": [listener], "readinessProbe": {"initialDelaySeconds": delay}}));
+        let notes = check(input.to_string().as_bytes()).unwrap().notes;
+        assert_eq!(notes.iter().filter(|note| note.contains("publishNotReadyAddresses")).count(), count, "{kind}");
+    }
+}
+
+#[test]
 fn a_class_behind_a_reference_and_a_long_delay_are_noted() {
     for (key, value) in [("principal.builder.class", "${strimzienv:BUILDER}"), ("corelog.dns.cache.ms", "300000")] {
         let notes = check(kafka(json!({"config": {key: value}})).to_string().as_bytes()).unwrap().notes;

@@ -2,18 +2,13 @@
 //! one small JSON object.
 
 use super::{Admin, Phase};
-use corelog_base::BrokerId;
+use crate::readiness::{self, AddingReplicas};
 use corelog_base::services::ServiceKind;
 use corelog_base::state_budget::{Budget, StateBudget, StateKind};
 use corelog_cluster::health::{VoterView, Warning};
-use corelog_metadata::MetadataImage;
-use corelog_ring::runtime;
 use corelog_server::monitor::LogWarning;
 use corelog_server::monitor::{FaultRecord, RemoteFacts, Standing, StraySummary};
 use std::rc::Rc;
-
-/// Partitions of the image that are read before other tasks get their turn.
-const PARTITIONS_AT_ONCE: usize = 2048;
 
 /// The report names so many replicas that have a fault.
 const FAULTS_LISTED_MAX: usize = 20;
@@ -66,6 +61,17 @@ fn full_state_kinds(state: &StateBudget) -> Vec<&'static str> {
 
 /// Whether clients are served and some log directory takes writes, and the report.
 pub(super) async fn report(admin: &Rc<Admin>) -> (bool, serde_json::Value) {
+    let (is_available, mut report) = report_without_partitions(admin).await;
+    if admin.node.monitor().member().is_some() {
+        let (image, id) = (admin.node.image(), admin.node.shared().identity.node_id);
+        let counts = readiness::out_of_sync(&image, AddingReplicas::Count).await;
+        report["replicas_out_of_sync"] = counts.get(&id).copied().unwrap_or(0).into();
+    }
+    (is_available, report)
+}
+
+/// As [`report`], without the count that needs a pass over all partitions.
+pub(super) async fn report_without_partitions(admin: &Rc<Admin>) -> (bool, serde_json::Value) {
     let (node, monitor) = (&admin.node, admin.node.monitor());
     let silent = monitor.silent_cores().await;
     let phase = match admin.phase() {
@@ -158,8 +164,6 @@ pub(super) async fn report(admin: &Rc<Admin>) -> (bool, serde_json::Value) {
         report.insert("active_controller".into(), member.facts.active_controller.map(|id| id.0).into());
         report.insert("unhealthy_replicas".into(), fault_count.into());
         report.insert("replica_faults".into(), faults.iter().map(fault_json).collect());
-        report
-            .insert("replicas_out_of_sync".into(), replicas_out_of_sync(&node.image(), identity.node_id).await.into());
     }
     (status != Status::Unavailable, report)
 }
@@ -222,18 +226,6 @@ fn voter_json(voter: &VoterView) -> serde_json::Value {
         "lag": voter.lag,
         "last_fetch_age_ms": voter.last_fetch_age.map(|age| age.as_millis() as u64),
     })
-}
-
-/// This broker's replicas that are not in their ISR: a rolling restart goes on when there are none.
-async fn replicas_out_of_sync(image: &MetadataImage, node: BrokerId) -> usize {
-    let mut count = 0;
-    for (seen, partition) in (1usize..).zip(image.topics().flat_map(|topic| topic.partitions.values())) {
-        count += usize::from(partition.replicas.contains(&node) && !partition.isr.contains(&node));
-        if seen % PARTITIONS_AT_ONCE == 0 {
-            runtime::yield_now().await;
-        }
-    }
-    count
 }
 
 #[cfg(test)]
