@@ -103,10 +103,16 @@ def test_the_only_controller_is_recovered_from_a_broker(namespace, release):
     release.wait_for_log("corelog-0", "ALL topics would be lost")
     assert "kubectl" not in namespace.log("corelog-0")
     old = set(release.pods().values())
+    recover = "kubectl exec -i {} -- bash /etc/corelog/chart/recover.sh"
+    for source in "true", "kubectl exec corelog-1 -- tar -C /var/lib/kafka/data -c __cluster_metadata-0 | head -c 3000":
+        assert release.shell(f"{source} | {recover.format('corelog-0')}", check=False).code
+        assert namespace.execute("corelog-0", "ls", "/var/lib/kafka/data").out == ""
+    assert "not the only controller" in release.shell(f"true | {recover.format('corelog-1')}", check=False).err
     release.follow("recover")
     eventually(lambda: not old & set(release.pods().values()), "new pods", 300, pause=1)
     namespace.wait_until_ready("corelog-0", "corelog-1")
     assert (release.replicas("orders"), release.records("orders", 1)) == ({0, 1}, ["kept"])
+    assert "is not empty" in release.shell(f"true | {recover.format('corelog-0')}", check=False).err
 
 
 @pytest.mark.long
@@ -134,6 +140,9 @@ def test_the_bootstrap_service_has_one_broker_while_none_may_stop(namespace, rel
     release.lose_volumes(*(f"corelog-controller-{n}" for n in range(3)))
     wait_for_service(namespace, "corelog-0")
     assert not namespace.evict("corelog-0")
+    namespace.execute("corelog-0", "touch", "/mnt/shared/config/users-pending")
+    namespace.execute("corelog-1", "touch", "/mnt/shared/config/users-pending")
+    wait_for_service(namespace)
     namespace.kubectl("rollout", "restart", "statefulset/corelog")
     wait_until_roll_is_held(namespace, "corelog-1")
     namespace.kubectl("scale", "statefulset/corelog", "--replicas=0")
@@ -164,6 +173,9 @@ def test_a_roll_is_corrected_at_its_first_pod_and_waits_for_one_that_fails_later
     release.set({"config": {"num.partitions": "many"}})
     upgrade()
     release.wait_for_log("corelog-2", "num.partitions")
+    namespace.execute("corelog-0", "bash", "-c", "kill 1")
+    container = lambda: namespace.get("pod", "corelog-0")["status"]["containerStatuses"][0]
+    eventually(lambda: (it := container())["restartCount"] == 1 and it["ready"], "a restart with the old properties", 180, pause=1)
     release.replace("corelog-0")
     namespace.wait_until_ready("corelog-0")
 
@@ -220,6 +232,10 @@ def test_brokers_are_removed_only_after_a_drain(namespace, release):
     assert release.brokers() == release.replicas("orders") == {0, 1, 2}
     load.finish()
 
+    # The drain was for that one change.
+    release.set({"brokers.count": 4}).apply_template()
+    assert "must be drained" in release.set({"brokers.count": 3}).apply_template(check=False).err
+
     # A stopped cluster cannot be drained, and so cannot shrink.
     release.set({"brokers.count": 4}).apply_template()
     namespace.kubectl("scale", "statefulset/corelog", "--replicas=0")
@@ -236,3 +252,13 @@ def test_a_broker_is_drained_also_while_the_statefulset_is_deleted(namespace, re
     namespace.kubectl("delete", "statefulset", "corelog", "--cascade=orphan")
     release.set({"brokers.count": 1}).follow("change")
     assert (release.brokers(), release.records("single", 1)) == ({0}, ["only on 1"])
+
+
+@pytest.mark.long
+def test_the_drain_of_an_earlier_revision_allows_no_later_change(namespace, release):
+    release.set({"brokers.count": 3, "controllers.count": 1}).install()
+    release.set({"brokers.count": 2}).follow("change")
+    resize = lambda count: namespace.kubectl("patch", "statefulset", "corelog", "-p", f'{{"spec":{{"replicas":{count}}}}}', check=False)
+    assert resize(3).code == 0
+    namespace.wait_until_ready("corelog-2")
+    assert "must be drained" in resize(2).err

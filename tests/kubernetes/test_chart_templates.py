@@ -88,7 +88,6 @@ def test_each_broker_has_its_address_and_the_alerts_have_their_job():
     ("tls.secret=a", "'secret' not allowed"),
     ("controllers.count=3", "brokers.count cannot be 1"),
     ("controllers.separate=true", "Topics get 3 replicas, so brokers.count cannot be 1"),
-    ("scaleDown.drainedTo=3", "left from an earlier change"),
     ("console.enabled=true", "needs auth.secretName"),
     ("external.enabled=true,external.host=a,tls.secretName=a", "needs tls.secretName and auth.secretName"),
     ("external.enabled=true,external.allowUnprotected=true,external.host=a", "must name the brokers"),

@@ -114,28 +114,47 @@ data:
       { : <>/dev/tcp/127.0.0.1/9644; } 2>/dev/null || fail "$(cat $run/waits 2>/dev/null || echo "corelog does not listen yet.")"
       exit
     fi
-    is_cut_off() { [[ $1 == *'membership="cut_off"'* ]]; }
-    # Without a quorum all brokers are cut off, and go on serving. The first of them stays in the bootstrap service.
-    # Only the API server can tell that from the case that this broker alone has lost its network.
-    is_needed_without_quorum() {
+    # Without a quorum, or with a full disk, a broker still serves some requests. All brokers may be in that state.
+    serves_in_part() { [[ $1 == *'phase="serving"'* && $1 =~ membership=\"(cut_off|active)\" ]]; }
+    # Then the one with the lowest id stays in the bootstrap service. Only the API server can tell that from a fault of this broker alone.
+    is_needed_for_bootstrap() {
       local other address
       api GET "/apis/discovery.k8s.io/v1/namespaces/$POD_NAMESPACE/endpointslices?labelSelector=kubernetes.io/service-name%3D$CLUSTER_NAME-bootstrap" || return
       read -r other address < <(sed 's/"addresses":/\n/g' <<<"$response" |
         sed -En 's/^\["([^"]+)".*"ready":true.*"targetRef":[^}]*"name":"[^"]*-([0-9]+)".*/\2 \1/p' | grep -v "^$id " | sort -n) || return 0
-      ((other > id)) && is_cut_off "$(get /ready "$address")"
+      ((other > id)) && serves_in_part "$(get /ready "$address")"
     }
     answer=$(get /ready)
     [ -n "$answer" ] || fail "/ready does not answer."
-    is_ok "$answer" || { is_cut_off "$answer" && is_needed_without_quorum; } || fail "${answer##*$'\n'}"
+    is_ok "$answer" || { serves_in_part "$answer" && is_needed_for_bootstrap; } || fail "${answer##*$'\n'}"
     [ ! -e $run/users-pending ] || fail "The users' passwords are not set yet."
+  recover.sh: |
+    # Restores the only controller's metadata log onto its empty volume, from a tar archive of a broker's log on standard input.
+    # meta.properties comes last: with that file alone, a restart in the middle would begin an empty cluster.
+    . "${0%/*}/common.sh"
+    . $scripts/volume.sh
+    data=/var/lib/kafka/data
+    [ "$CONTROLLERS" = 1 ] && [ "$POD_NAME" = "$CONTROLLER_PODS-0" ] || fail "This pod is not the only controller."
+    [ -z "$(ls -I lost+found $data)" ] || fail "$data is not empty. Nothing was changed."
+    api GET "$record_path" || fail "Cannot read the config map $record. The API server said: $status"
+    trap 'rm -rf $staged' EXIT
+    export KAFKA_LOG_DIRS=$staged
+    corelog storage format --config env: --cluster-id="$(field id)"
+    tar -C $staged -x
+    compgen -G "$staged/__cluster_metadata-0/*.log" >/dev/null || fail "The input has no metadata log. Nothing was changed."
+    corelog storage recover-quorum --config env: --execute
+    for file in $staged/*; do [ "$file" = $staged/meta.properties ] || mv "$file" $data; done
+    sync -f $data
+    mv $staged/meta.properties $data
+    sync -f $data
   resize.sh: |
-    # resize.sh drain COUNT    moves all replicas off the brokers with an id of COUNT or more
+    # resize.sh drain COUNT    moves all replicas off the brokers with an id of COUNT or more, and prints the StatefulSet's patch
     # resize.sh remove COUNT   unregisters those brokers, once their pods are gone
     . "${0%/*}/common.sh"
     [[ $* =~ ^(drain|remove)\ [1-9][0-9]*$ ]] || fail "usage: resize.sh drain|remove COUNT"
     [ -e $run/client.properties ] || write_client_properties
     staying=$(for ((n = 0; n < $2 && n < 3; n++)); do echo "$CLUSTER_NAME-$n.$DOMAIN:9094"; done | paste -sd,)
-    node() { ask 0 "$staying" node "$@"; }
+    node() { ask 0 "$staying" node "$@" >&2; }
     endpoints=$(corelog cluster list-endpoints --include-fenced-brokers --bootstrap-server "$staying" --command-config $run/client.properties)
     leaving=$(while read -r broker _; do [[ $broker =~ ^[0-9]+$ ]] && ((broker >= $2)) && echo "$broker"; done <<<"$endpoints") || true
     if [ "$1" = drain ]; then
@@ -146,11 +165,13 @@ data:
           for other in $begun; do node drain "$other" --cancel; done
           fail "The cluster cannot do with $2 brokers."
         fi
-        node drain "$broker" --timeout 1 >/dev/null || true
+        node drain "$broker" --timeout 1 &>/dev/null || true
         begun+=" $broker"
       done
     fi
     for broker in $leaving; do node "$1" "$broker"; done
+    [ "$1" != drain ] ||
+      printf '{"metadata":{"annotations":{"corelog/brokers":"%d","corelog/drained":"%d brokers at %(%s)T"}},"spec":{"replicas":%d}}\n' "$2" "$2" -1 "$2"
   start.sh: |
     # The container's command: configures the node, checks its volume, and becomes corelog.
     . "${0%/*}/common.sh"
@@ -206,6 +227,8 @@ data:
     record=$CLUSTER_NAME-cluster
     record_path=/api/v1/namespaces/$POD_NAMESPACE/configmaps/$record
     controllers="$CONTROLLERS in $CONTROLLER_PODS"
+    # Where recover.sh works on its copy of a metadata log.
+    staged=/var/lib/kafka/data/corelog-recovery
     field() { [[ ! $response =~ \""$1"\":\"?([^\",]*) ]] || echo "${BASH_REMATCH[1]}"; }
     # Reads the config map, after making or completing it. Of several pods the first wins, by resourceVersion.
     read_record() {
@@ -248,6 +271,7 @@ data:
     # Returns when the volume is formatted and recorded.
     prepare_volume() {
       local volume_id recorded
+      rm -rf $staged
       volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
       [ -n "$volume_id" ] || ! compgen -G '/var/lib/kafka/data/*/*.log' >/dev/null ||
         fail "The volume has logs, but its meta.properties is missing or names no cluster. Restore that file, or replace the volume."
@@ -274,10 +298,10 @@ data:
         ! others_have_the_data || break
         if [[ $roles == *controller ]] && ! has_quorum; then
           waits "Not formatting: node $node has lost its volume, and the controllers have no quorum. Without the metadata, ALL topics \
-    would be lost. Start the other controllers, bring the volume back, or see docs/start/KUBERNETES.md#a-lost-volume"
+    would be lost. Start the other controllers, bring the volume back and delete the pod, or see docs/start/KUBERNETES.md#a-lost-volume"
         else
           waits "Not formatting: node $node has lost its volume, and the other nodes are down or lack some of its data. \
-    Bring the volume back, or give up that data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
+    Bring the volume back and delete the pod, or give up that data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
         fi
       done
       if [ -z "$volume_id" ]; then
@@ -358,7 +382,7 @@ spec:
   replicas: 3
   # OrderedReady would wait for the first pod, which waits for a second voter.
   podManagementPolicy: Parallel
-  # Without a rollingUpdate block, a deleted pod that the roll has not reached returns in its old revision.
+  # Without a rollingUpdate block, a deleted pod returns in its old revision, unless the roll has reached it or it is next.
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 10
   selector:

@@ -12,5 +12,4 @@ brokers:
 config:
   corelog.balancer.mode: "off"
 # The file must apply with the rights of one namespace.
-scaleDown:
-  guard: false
+admissionPolicies: false

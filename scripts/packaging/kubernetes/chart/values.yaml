@@ -44,12 +44,8 @@ config: {}
 dnsDelaySeconds: 65
 clusterDomain: cluster.local
 
-scaleDown:
-  # Whether admission policies refuse to remove brokers that were not drained, and hold a roll while a pod is not ready.
-  # It needs Kubernetes 1.30.
-  guard: true
-  # Only for helm template: the new brokers.count, once you have drained the others.
-  drainedTo: 0
+# Whether Kubernetes refuses to remove brokers that were not drained, and holds a roll while a pod is not ready. It needs Kubernetes 1.30.
+admissionPolicies: true
 
 racks:
   # Whether broker.rack is this label of the pod's machine.

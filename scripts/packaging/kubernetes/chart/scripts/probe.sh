@@ -6,19 +6,19 @@ if [ "$1" = started ]; then
   exit
 fi
 
-is_cut_off() { [[ $1 == *'membership="cut_off"'* ]]; }
+# Without a quorum, or with a full disk, a broker still serves some requests. All brokers may be in that state.
+serves_in_part() { [[ $1 == *'phase="serving"'* && $1 =~ membership=\"(cut_off|active)\" ]]; }
 
-# Without a quorum all brokers are cut off, and go on serving. The first of them stays in the bootstrap service.
-# Only the API server can tell that from the case that this broker alone has lost its network.
-is_needed_without_quorum() {
+# Then the one with the lowest id stays in the bootstrap service. Only the API server can tell that from a fault of this broker alone.
+is_needed_for_bootstrap() {
   local other address
   api GET "/apis/discovery.k8s.io/v1/namespaces/$POD_NAMESPACE/endpointslices?labelSelector=kubernetes.io/service-name%3D$CLUSTER_NAME-bootstrap" || return
   read -r other address < <(sed 's/"addresses":/\n/g' <<<"$response" |
     sed -En 's/^\["([^"]+)".*"ready":true.*"targetRef":[^}]*"name":"[^"]*-([0-9]+)".*/\2 \1/p' | grep -v "^$id " | sort -n) || return 0
-  ((other > id)) && is_cut_off "$(get /ready "$address")"
+  ((other > id)) && serves_in_part "$(get /ready "$address")"
 }
 
 answer=$(get /ready)
 [ -n "$answer" ] || fail "/ready does not answer."
-is_ok "$answer" || { is_cut_off "$answer" && is_needed_without_quorum; } || fail "${answer##*$'\n'}"
+is_ok "$answer" || { serves_in_part "$answer" && is_needed_for_bootstrap; } || fail "${answer##*$'\n'}"
 [ ! -e $run/users-pending ] || fail "The users' passwords are not set yet."

@@ -1,10 +1,10 @@
-# resize.sh drain COUNT    moves all replicas off the brokers with an id of COUNT or more
+# resize.sh drain COUNT    moves all replicas off the brokers with an id of COUNT or more, and prints the StatefulSet's patch
 # resize.sh remove COUNT   unregisters those brokers, once their pods are gone
 . "${0%/*}/common.sh"
 [[ $* =~ ^(drain|remove)\ [1-9][0-9]*$ ]] || fail "usage: resize.sh drain|remove COUNT"
 [ -e $run/client.properties ] || write_client_properties
 staying=$(for ((n = 0; n < $2 && n < 3; n++)); do echo "$CLUSTER_NAME-$n.$DOMAIN:9094"; done | paste -sd,)
-node() { ask 0 "$staying" node "$@"; }
+node() { ask 0 "$staying" node "$@" >&2; }
 
 endpoints=$(corelog cluster list-endpoints --include-fenced-brokers --bootstrap-server "$staying" --command-config $run/client.properties)
 leaving=$(while read -r broker _; do [[ $broker =~ ^[0-9]+$ ]] && ((broker >= $2)) && echo "$broker"; done <<<"$endpoints") || true
@@ -17,8 +17,10 @@ if [ "$1" = drain ]; then
       for other in $begun; do node drain "$other" --cancel; done
       fail "The cluster cannot do with $2 brokers."
     fi
-    node drain "$broker" --timeout 1 >/dev/null || true
+    node drain "$broker" --timeout 1 &>/dev/null || true
     begun+=" $broker"
   done
 fi
 for broker in $leaving; do node "$1" "$broker"; done
+[ "$1" != drain ] ||
+  printf '{"metadata":{"annotations":{"corelog/brokers":"%d","corelog/drained":"%d brokers at %(%s)T"}},"spec":{"replicas":%d}}\n' "$2" "$2" -1 "$2"

@@ -3,6 +3,8 @@
 record=$CLUSTER_NAME-cluster
 record_path=/api/v1/namespaces/$POD_NAMESPACE/configmaps/$record
 controllers="$CONTROLLERS in $CONTROLLER_PODS"
+# Where recover.sh works on its copy of a metadata log.
+staged=/var/lib/kafka/data/corelog-recovery
 
 field() { [[ ! $response =~ \""$1"\":\"?([^\",]*) ]] || echo "${BASH_REMATCH[1]}"; }
 
@@ -50,6 +52,7 @@ others_have_the_data() {
 # Returns when the volume is formatted and recorded.
 prepare_volume() {
   local volume_id recorded
+  rm -rf $staged
   volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
   [ -n "$volume_id" ] || ! compgen -G '/var/lib/kafka/data/*/*.log' >/dev/null ||
     fail "The volume has logs, but its meta.properties is missing or names no cluster. Restore that file, or replace the volume."
@@ -76,10 +79,10 @@ prepare_volume() {
     ! others_have_the_data || break
     if [[ $roles == *controller ]] && ! has_quorum; then
       waits "Not formatting: node $node has lost its volume, and the controllers have no quorum. Without the metadata, ALL topics \
-would be lost. Start the other controllers, bring the volume back, or see docs/start/KUBERNETES.md#a-lost-volume"
+would be lost. Start the other controllers, bring the volume back and delete the pod, or see docs/start/KUBERNETES.md#a-lost-volume"
     else
       waits "Not formatting: node $node has lost its volume, and the other nodes are down or lack some of its data. \
-Bring the volume back, or give up that data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
+Bring the volume back and delete the pod, or give up that data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
     fi
   done
   if [ -z "$volume_id" ]; then

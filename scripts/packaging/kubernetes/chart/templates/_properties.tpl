@@ -22,8 +22,9 @@
   "corelog.standalone" "false" }}
 
 {{- $replicas := int (include "corelog.replicationFactor" $root) }}
+{{- $minIsr := ternary 2 1 (ge $replicas 3) }}
 {{- $_ := set $keys "default.replication.factor" $replicas }}
-{{- $_ := set $keys "min.insync.replicas" (ternary 2 1 (ge $replicas 3)) }}
+{{- $_ := set $keys "min.insync.replicas" $minIsr }}
 {{- if lt $replicas 3 }}
   {{- range list "offsets.topic" "transaction.state.log" "share.coordinator.state.topic" }}
     {{- $_ := set $keys (print . ".replication.factor") $replicas }}
@@ -56,7 +57,7 @@
 {{- if $values.tieredStorage.enabled }}
   {{- $_ := set $keys "corelog.remote.url" $values.tieredStorage.url }}
   {{- $_ := set $keys "rlmm.config.remote.log.metadata.topic.replication.factor" $replicas }}
-  {{- $_ := set $keys "rlmm.config.remote.log.metadata.topic.min.isr" (ternary 2 1 (ge $replicas 3)) }}
+  {{- $_ := set $keys "rlmm.config.remote.log.metadata.topic.min.isr" $minIsr }}
 {{- end }}
 {{- if and $isBroker $values.console.enabled }}
   {{- $_ := merge $keys (dict "corelog.console.enable" "true" "corelog.console.allow.changes" (toString $values.console.allowChanges)) }}

@@ -19,11 +19,8 @@
 {{- if gt $replicationFactor $brokers }}
   {{- fail (printf "Topics get %d replicas, so brokers.count cannot be %d. Lower replicationFactor." $replicationFactor $brokers) }}
 {{- end }}
-{{- if not (has (int $values.scaleDown.drainedTo) (list 0 $brokers)) }}
-  {{- fail "scaleDown.drainedTo differs from brokers.count. If it is left from an earlier change, remove it." }}
-{{- end }}
-{{- if and $values.scaleDown.guard (gt (max $brokers $controllers) 1) (semverCompare "<1.30.0-0" .Capabilities.KubeVersion.Version) }}
-  {{- fail "scaleDown.guard needs Kubernetes 1.30. Set it to false." }}
+{{- if and $values.admissionPolicies (gt (max $brokers $controllers) 1) (semverCompare "<1.30.0-0" .Capabilities.KubeVersion.Version) }}
+  {{- fail "admissionPolicies needs Kubernetes 1.30. Set it to false." }}
 {{- end }}
 
 {{- with $values.external }}

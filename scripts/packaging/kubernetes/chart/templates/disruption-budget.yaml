@@ -10,7 +10,7 @@ kind: PodDisruptionBudget
 metadata:
   {{- include "corelog.metadata" (list . "") | nindent 2 }}
 spec:
-  {{- if .Values.scaleDown.guard }}
+  {{- if .Values.admissionPolicies }}
   # A lower minAvailable would be applied even if the lower count is refused.
   maxUnavailable: 1
   {{- else }}

@@ -2,7 +2,7 @@
 This policy refuses its deletion of a pod, which it then tries again.
 Helm keeps it: once the last policy with such a parameter is deleted, the API server stops following StatefulSets until it restarts. */}}
 {{- range (include "corelog.sets" . | fromYaml).sets }}
-{{- if and $.Values.scaleDown.guard (gt (int .count) 1) }}
+{{- if and $.Values.admissionPolicies (gt (int .count) 1) }}
 {{- $name := print $.Release.Name .suffix }}
 {{- $global := printf "%s.%s.roll" $name $.Release.Namespace }}
 ---
@@ -42,8 +42,8 @@ spec:
         oldObject.metadata.labels['controller-revision-hash'] != params.status.currentRevision && variables.ready + 1 == params.spec.replicas &&
         !oldObject.status.conditions.exists(condition, condition.type == 'Ready' && condition.status == 'True')
   validations:
-    - expression: "!variables.isRoll || !variables.runs || variables.ready == 0 || variables.ready >= params.spec.replicas || variables.isLastReplaced"
-      message: The roll waits until all pods are ready. To go on regardless, delete this pod yourself
+    - expression: "!variables.isRoll || !variables.runs || params.spec.replicas == 1 || variables.ready >= params.spec.replicas || variables.isLastReplaced"
+      message: The roll waits until all pods are ready. To go on regardless, use kubectl delete pod
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -33,7 +33,7 @@ spec:
             {{- include "corelog.mounts" $ | nindent 12 }}
 {{- end }}
 {{- end }}
-{{- if and .Values.scaleDown.guard (gt (int .Values.brokers.count) 1) }}
+{{- if and .Values.admissionPolicies (gt (int .Values.brokers.count) 1) }}
 {{- $global := printf "%s.%s.scale-down" $name .Release.Namespace }}
 ---
 # helm template, kubectl scale and most rollbacks run no drain. Scaling to 0 only stops the cluster.
@@ -54,8 +54,14 @@ spec:
       expression: >-
         (variables.replicas > 0 && variables.replicas < oldObject.spec.?replicas.orValue(0)) ||
         variables.brokers < int(oldObject.metadata.?annotations[?'corelog/brokers'].orValue('0'))
+    {{- /* This annotation allows a lower count only in the request that sets it, which follows the drain at once. */}}
+    - {name: drained, expression: "object.metadata.?annotations[?'corelog/drained'].orValue('')"}
+    - name: isDrained
+      expression: >-
+        variables.drained.startsWith(string(variables.replicas) + ' ') &&
+        variables.drained != oldObject.metadata.?annotations[?'corelog/drained'].orValue('')
   validations:
-    - expression: "!variables.shrinks || object.metadata.?annotations[?'corelog/drained-to'].orValue('') == string(variables.replicas)"
+    - expression: "!variables.shrinks || variables.isDrained"
       message: Brokers must be drained before they are removed. Use helm upgrade, or see docs/start/KUBERNETES.md#add-or-remove-brokers
     {{- /* The count here may be that of a refused change, and so lower than the cluster's. */}}
     - expression: >-

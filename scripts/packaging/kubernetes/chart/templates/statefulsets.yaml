@@ -7,16 +7,16 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "corelog.metadata" (list $ .suffix) | nindent 2 }}
-  {{- if or $isBroker $.Values.scaleDown.guard }}
+  {{- if or $isBroker $.Values.admissionPolicies }}
   annotations:
-    {{- if $.Values.scaleDown.guard }}
+    {{- if $.Values.admissionPolicies }}
     corelog/guard: "true"
     {{- end }}
     {{- if $isBroker }}
     {{- /* Unlike replicas, it stays while the set is scaled to 0. */}}
     corelog/brokers: {{ quote .count }}
-    {{- if or $.Values.scaleDown.drainedTo (include "corelog.shrinks" $) }}
-    corelog/drained-to: {{ quote .count }}
+    {{- if include "corelog.shrinks" $ }}
+    corelog/drained: "{{ .count }} brokers in revision {{ $.Release.Revision }}"
     {{- end }}
     {{- end }}
   {{- end }}
@@ -25,7 +25,7 @@ spec:
   replicas: {{ .count }}
   # OrderedReady would wait for the first pod, which waits for a second voter.
   podManagementPolicy: Parallel
-  # Without a rollingUpdate block, a deleted pod that the roll has not reached returns in its old revision.
+  # Without a rollingUpdate block, a deleted pod returns in its old revision, unless the roll has reached it or it is next.
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 10
   selector:
