@@ -73,7 +73,7 @@ def test_the_only_voter_keeps_its_log_if_the_added_ones_begin_another(make_clust
     for number in range(100 if case == "snapshot" else 0):
         cluster.create_topic(f"other-{number}", [[2]])
 
-    refusal = "no disk and no topic in common" if case == "snapshot" else "committed up to offset"
+    refusal = "no voter and no topic in common" if case == "snapshot" else "committed up to offset"
     for _ in range(2):
         seen = first.read_log().count(refusal)
         first.start(wait=False)

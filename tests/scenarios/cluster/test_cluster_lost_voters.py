@@ -82,7 +82,7 @@ def test_voters_find_each_other_at_new_addresses_whatever_is_at_the_old_ones(mak
     assert cluster.high_watermark("kept") == 1 and cluster.produce("kept", [b"after"]) == 0
 
 
-REFUSALS = {"shorter log": "committed up to offset", "longer log": "has other records", "snapshot": "no disk and no topic in common"}
+REFUSALS = {"shorter log": "committed up to offset", "longer log": "has other records", "snapshot": "no voter and no topic in common"}
 
 
 @pytest.mark.parametrize("foreign", REFUSALS)

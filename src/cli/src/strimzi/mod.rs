@@ -34,12 +34,13 @@ const AGENT_PORT: u16 = 8443;
 const PROBE_PORT: u16 = 8080;
 const METRICS_PORT: u16 = 9404;
 const METRICS_REPORTER: &str = "prometheus.metrics.reporter.listener.enable";
+/// CoreDNS and then the JVM each keep an answer for 30 s.
+const DNS_CACHE_MS: &str = "65000";
 
 const DEFAULTS: [(&str, &str); 3] = [
     // A pod has 30 s to stop, and the logs are flushed after this wait.
     ("corelog.controlled.shutdown.timeout.ms", "15000"),
-    // CoreDNS and then the JVM each keep an answer for 30 s.
-    ("corelog.dns.cache.ms", "65000"),
+    ("corelog.dns.cache.ms", DNS_CACHE_MS),
     // The operator asks the controller listener even of a single node.
     ("corelog.standalone", "false"),
 ];

@@ -1,7 +1,7 @@
 //! A `Kafka` resource as the keys that the operator makes of it, and what it asks for beside keys.
 
 use super::check::{self, AUTHORIZER_KEY, CRUISE_CONTROL, Findings, Pod, QUOTA_PLUGIN};
-use super::{LogLevels, METRICS_REPORTER, Map};
+use super::{DNS_CACHE_MS, LogLevels, METRICS_REPORTER, Map};
 use corelog_config::STANDARD_AUTHORIZER;
 use corelog_log_dirs::features::Features;
 use corelog_security::jaas::JAVA_OPTION_VARIABLES;
@@ -10,7 +10,6 @@ use serde_json::Value;
 pub(super) const OLD_RELEASE: &str =
     "This is of a release of Strimzi whose start script builds key stores. Upgrade to Strimzi 1.0 or later first";
 const GRACE_SECONDS_DEFAULT: u64 = 30;
-const DNS_CACHE_SECONDS: u64 = 65;
 
 /// `json` is one resource or a list.
 pub(super) fn check(json: &Value, findings: &mut Findings) -> Result<(), String> {
@@ -55,16 +54,24 @@ fn check_cluster(kafka: &Value, findings: &mut Findings) {
     if spec["metricsConfig"]["type"] == "jmxPrometheusExporter" {
         notes.push("Port 9404 has the names of Strimzi's example rules. Rules of your own are not applied".into());
     }
-    let has_services =
-        elements(&spec["listeners"]).any(|it| it["type"].as_str().is_some_and(|kind| kind != "internal"));
-    if has_services && spec["readinessProbe"]["initialDelaySeconds"].as_u64().is_none_or(|it| it < DNS_CACHE_SECONDS) {
-        notes.push(format!(
-            "With a listener that is not internal, pods do not wait for DNS caches, so a roll can pause clients as under \
-             Kafka. To avoid that, set configuration.publishNotReadyAddresses on each such listener, and \
-             spec.kafka.readinessProbe.initialDelaySeconds to {DNS_CACHE_SECONDS}"
-        ));
-    }
+    notes.extend(outside_listeners_note(spec));
     notes.extend(LogLevels::of(&entries(&spec["logging"]["loggers"], "").collect()).warning());
+}
+
+/// The service of a single broker leaves it out while it is not ready, so such a broker does not delay its readiness.
+fn outside_listeners_note(spec: &Value) -> Option<String> {
+    let is_outside = |listener: &&Value| listener["type"].as_str().is_some_and(|kind| kind != "internal");
+    let outside = Vec::from_iter(elements(&spec["listeners"]).filter(is_outside));
+    let lists_unready_pods = outside.iter().all(|it| it["configuration"]["publishNotReadyAddresses"] == true);
+    let seconds = DNS_CACHE_MS.parse::<u64>().ok()? / 1000;
+    let probe_waits = spec["readinessProbe"]["initialDelaySeconds"].as_u64().is_some_and(|it| it >= seconds);
+    (!(outside.is_empty() || lists_unready_pods && probe_waits)).then(|| {
+        format!(
+            "With a listener that is not internal, a roll can pause clients as under Kafka. To avoid that, set both \
+             configuration.publishNotReadyAddresses on each such listener, and \
+             spec.kafka.readinessProbe.initialDelaySeconds to {seconds}"
+        )
+    })
 }
 
 /// `pool` may override the template and the JVM's options of `spec`.

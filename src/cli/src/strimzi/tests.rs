@@ -122,9 +122,12 @@ fn an_ordinary_cluster_has_no_findings() {
 }
 
 #[test]
-fn a_listener_with_a_service_for_each_broker_is_noted_unless_the_probe_waits() {
-    for (kind, delay, count) in [("internal", 15, 0), ("nodeport", 15, 1), ("nodeport", 65, 0)] {
-        let listener = json!({"name": "a", "port": 9094, "type": kind});
+fn a_listener_with_a_service_for_each_broker_is_noted_unless_it_has_both_settings() {
+    let cases =
+        [("internal", 15, false, 0), ("nodeport", 15, true, 1), ("nodeport", 65, false, 1), ("nodeport", 65, true, 0)];
+    for (kind, delay, lists_unready, count) in cases {
+        let configuration = json!({"publishNotReadyAddresses": lists_unready});
+        let listener = json!({"name": "a", "port": 9094, "type": kind, "configuration": configuration});
         let input = kafka(json!({"listeners": [listener], "readinessProbe": {"initialDelaySeconds": delay}}));
         let notes = check(input.to_string().as_bytes()).unwrap().notes;
         assert_eq!(notes.iter().filter(|note| note.contains("publishNotReadyAddresses")).count(), count, "{kind}");

@@ -68,7 +68,7 @@ impl std::fmt::Display for StoreError {
                 write!(f, "the metadata log starts at offset {start}, but no snapshot covers the earlier records")
             }
             Self::UnrelatedSnapshot => {
-                f.write_str("the leader's snapshot has no disk and no topic in common with this log")
+                f.write_str("the leader's snapshot has no voter and no topic in common with this log")
             }
             Self::ForeignVoters(voters) => write!(
                 f,

@@ -222,7 +222,7 @@ impl Replica {
             Event::ElectionStored => self.outbox.election_stored(),
             Event::Rewritten(log) => self.on_rewritten(log),
             Event::UnrelatedSnapshot(epoch) if epoch == self.election.epoch => {
-                self.refuse_leader("has no disk and no topic in common with this one");
+                self.refuse_leader("has no voter and no topic in common with this one");
             }
             Event::UnrelatedSnapshot(_) => {}
             Event::Snapshotted { snapshot, start } => self.log.note_snapshot(snapshot, start),
