@@ -5,6 +5,12 @@ use corelog_config::{Config, ConfigError, Given, Outside};
 use corelog_ring::fs;
 use std::path::{Path, PathBuf};
 
+/// How to name `file` in a command that may run in another directory. `env:` and `strimzi:` are not paths.
+pub fn absolute(file: PathBuf) -> PathBuf {
+    let is_path = file != Path::new(container::ENVIRONMENT) && strimzi::input_dir(&file).is_none();
+    if is_path { fs::absolute(&file) } else { file }
+}
+
 /// Loads a properties file without overrides.
 pub fn read(file: &Path) -> Result<Config, ConfigError> {
     load(Some(file.to_owned()), Vec::new())
@@ -38,4 +44,17 @@ pub fn load_with_variables(
         Given { file: file.map(read).transpose().map_err(ConfigError::new)?, overrides }.config(&outside)
     };
     config.map(container::open_controller_listener)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_path_is_made_absolute() {
+        for name in ["env:", "strimzi:", "strimzi:/etc/pod", "/etc/server.properties"] {
+            assert_eq!(absolute(name.into()), Path::new(name));
+        }
+        assert!(absolute("server.properties".into()).is_absolute());
+    }
 }

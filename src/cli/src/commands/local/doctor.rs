@@ -4,14 +4,11 @@ use super::{failed, print_report, service_file};
 use crate::commands::member_doctor::examine_member;
 use crate::commands::node_doctor::examine_node;
 use crate::commands::{Streams, Style, Tool, ToolError};
-use crate::{doctor, service};
+use crate::{config_file, doctor, service};
 use clap::{Args, FromArgMatches};
 use corelog_log_dirs::pasted::quoted;
 use corelog_ring::fs;
-use std::path::{Path, PathBuf};
-
-/// Stands for the variables of a container.
-const ENVIRONMENT: &str = "env:";
+use std::path::PathBuf;
 
 pub const TOOL: Tool = Tool {
     name: "doctor",
@@ -72,7 +69,7 @@ fn run(arguments: DoctorArguments, streams: &mut Streams<'_>) -> Result<(), Tool
     let needs_login = first_listener
         .is_some_and(|it| it.protocol.uses_tls() || it.protocol.uses_sasl() || config.authorizer.is_some());
     if let Some(file) = file.filter(|_| needs_login) {
-        let path = if file == Path::new(ENVIRONMENT) { file } else { fs::absolute(&file) };
+        let path = config_file::absolute(file);
         let prefix = if std::env::var_os("SUDO_USER").is_some() { "sudo " } else { "" };
         report.use_node_login(&quoted(&path.to_string_lossy()), prefix);
     }
