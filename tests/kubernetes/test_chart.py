@@ -1,5 +1,7 @@
 """The chart on Kubernetes: one node, and what keeps the data safe. The commands are those of docs/start/KUBERNETES.md."""
 
+import json
+
 import pytest
 
 from harness.observe import eventually
@@ -68,7 +70,9 @@ def test_applying_the_template_keeps_the_id_and_formats_over_no_lost_cluster(nam
     namespace.wait_until_ready("corelog-1")
     assert (release.cluster_id(), release.replicas("orders"), release.records("orders", 1)) == (cluster_id, {0, 1, 2}, ["kept"])
 
-    # The others lack this topic, so its loss needs consent.
+    # The others lack the second topic, so its loss needs consent. The first makes the list of partitions longer than a pipe.
+    release.tool("topics", "--create", "--topic", "m" * 249, "--partitions", "300")
+    assert len(release.tool("topics", "--describe")) > 2**16
     release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "1")
     release.follow("lost-volume")
     release.wait_for_log("corelog-1", "Not formatting")
@@ -189,6 +193,23 @@ def test_a_roll_is_corrected_at_its_first_pod_and_waits_for_one_that_fails_later
     wait_until_roll_is_held(namespace, "corelog-1")
     assert release.pods()["corelog-1"] == before["corelog-1"]
     namespace.kubectl("set", "image", "pod/corelog-0", f"corelog={image}")
+    release.shell("kubectl rollout status statefulset/corelog")
+    assert not before.items() & release.pods().items()
+
+
+@pytest.mark.long
+def test_a_broker_that_leaves_does_not_stand_in_for_an_unready_one(namespace, release):
+    release.set({"brokers.count": 4, "dnsDelaySeconds": 0}).install()
+    before = release.pods()
+    with namespace.without_ports("corelog-0", 9093, 9094):
+        wait_for_service(namespace, "corelog-1", "corelog-2", "corelog-3")
+        # What a drain and a change of the pods apply together.
+        drained = {"corelog/brokers": "3", "corelog/drained": "3 brokers"}
+        change = {"metadata": {"annotations": drained}, "spec": {"replicas": 3, "template": {"metadata": {"annotations": {"a": "b"}}}}}
+        namespace.kubectl("patch", "statefulset", "corelog", "-p", json.dumps(change))
+        eventually(lambda: "corelog-3" not in release.pods(), "the broker has left", 120, pause=1)
+        wait_until_roll_is_held(namespace, "corelog-2")
+        assert release.pods().items() < before.items()
     release.shell("kubectl rollout status statefulset/corelog")
     assert not before.items() & release.pods().items()
 

@@ -32,6 +32,12 @@ def test_the_generated_files_and_the_version_are_current(tmp_path):
     assert chart["version"] == chart["appVersion"] == VERSION
 
 
+def test_no_script_needs_a_temporary_file():
+    """The root file system is read-only, and bash writes a long here-string to /tmp."""
+    scripts = list((CHART / "scripts").glob("*.sh"))
+    assert scripts and [script.name for script in scripts if "<<" in script.read_text()] == []
+
+
 def test_every_object_fits_the_strict_schema():
     manifest = list(yaml.safe_load_all((FOLDER / "corelog.yaml").read_text()))
     built_in = [found for found in objects(*EVERYTHING).values() if not found["apiVersion"].startswith("monitoring.")]
@@ -86,6 +92,7 @@ def test_each_broker_has_its_address_and_the_alerts_have_their_job():
     ("brokers.storage.size=100GB", "/brokers/storage/size"),
     ("controllers.count=2", "/controllers/count"),
     ("tls.secret=a", "'secret' not allowed"),
+    ("pods.env[0].name=A,pods.env[0].valeu=b", "'valeu' not allowed"),
     ("controllers.count=3", "brokers.count cannot be 1"),
     ("controllers.separate=true", "Topics get 3 replicas, so brokers.count cannot be 1"),
     ("console.enabled=true", "needs auth.secretName"),

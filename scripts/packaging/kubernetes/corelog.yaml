@@ -57,6 +57,7 @@ metadata:
 data:
   common.sh: |
     # What the scripts share. The pod's variables are their arguments.
+    # They use no here-strings: bash puts a long one into /tmp, which is read-only.
     set -euo pipefail
     scripts=/etc/corelog/chart tls=/etc/corelog/tls users=/etc/corelog/users
     # It lasts as long as the pod. `corelog env:` reads server.properties here, and KAFKA_ variables override it.
@@ -92,8 +93,12 @@ data:
       response=$(printf '%s %s HTTP/1.0\r\nAuthorization: Bearer %s\r\nContent-Type: application/%s\r\nContent-Length: %d\r\n\r\n%s' \
         "$1" "$2" "$(cat $account/token)" "${4:-merge-patch+json}" ${#body} "$body" |
         timeout 5 openssl s_client -quiet -connect "$host:$KUBERNETES_SERVICE_PORT" -servername kubernetes.default.svc \
-          -CAfile $account/ca.crt -verify_hostname kubernetes.default.svc -verify_return_error 2>/dev/null) || true
-      status=${response%%$'\r'*} status=${status#* } status=${status:-nothing}
+          -CAfile $account/ca.crt -verify_hostname kubernetes.default.svc -verify_return_error 2>/dev/null || true
+        echo end)
+      status=nothing
+      [[ $response != HTTP/* ]] || status=${response%%$'\r'*} status=${status#* }
+      # Callers act on what a response lacks, so it must be whole. Its JSON is one line.
+      [[ $status != 20* || $response == *$'}\nend' ]] || status="an incomplete response"
       [[ $status == 20* ]]
     }
     # get PATH [ADDRESS]: prints the response of a node's admin listener. The image has no curl.
@@ -120,7 +125,7 @@ data:
     is_needed_for_bootstrap() {
       local other address
       api GET "/apis/discovery.k8s.io/v1/namespaces/$POD_NAMESPACE/endpointslices?labelSelector=kubernetes.io/service-name%3D$CLUSTER_NAME-bootstrap" || return
-      read -r other address < <(sed 's/"addresses":/\n/g' <<<"$response" |
+      read -r other address < <(echo "$response" | sed 's/"addresses":/\n/g' |
         sed -En 's/^\["([^"]+)".*"ready":true.*"targetRef":[^}]*"name":"[^"]*-([0-9]+)".*/\2 \1/p' | grep -v "^$id " | sort -n) || return 0
       ((other > id)) && serves_in_part "$(get /ready "$address")"
     }
@@ -135,7 +140,8 @@ data:
     . $scripts/volume.sh
     data=/var/lib/kafka/data
     [ "$CONTROLLERS" = 1 ] && [ "$POD_NAME" = "$CONTROLLER_PODS-0" ] || fail "This pod is not the only controller."
-    [ -z "$(ls -I lost+found $data)" ] || fail "$data is not empty. Nothing was changed."
+    files=$(ls -I lost+found $data)
+    [ -z "$files" ] || fail "$data is not empty. Nothing was changed."
     api GET "$record_path" || fail "Cannot read the config map $record. The API server said: $status"
     trap 'rm -rf $staged' EXIT
     export KAFKA_LOG_DIRS=$staged
@@ -155,15 +161,18 @@ data:
     [ -e $run/client.properties ] || write_client_properties
     staying=$(for ((n = 0; n < $2 && n < 3; n++)); do echo "$CLUSTER_NAME-$n.$DOMAIN:9094"; done | paste -sd,)
     node() { ask 0 "$staying" node "$@" >&2; }
-    endpoints=$(corelog cluster list-endpoints --include-fenced-brokers --bootstrap-server "$staying" --command-config $run/client.properties)
-    leaving=$(while read -r broker _; do [[ $broker =~ ^[0-9]+$ ]] && ((broker >= $2)) && echo "$broker"; done <<<"$endpoints") || true
+    brokers=$(corelog cluster list-endpoints --include-fenced-brokers --bootstrap-server "$staying" --command-config $run/client.properties |
+      sed -En 's/^([0-9]+) .*/\1/p')
+    [ -n "$brokers" ] || fail "The cluster lists no broker."
+    leaving=
+    for broker in $brokers; do ((broker < $2)) || leaving+=" $broker"; done
     if [ "$1" = drain ]; then
       # All drains begin first, so that no replica moves to a broker that leaves next.
       begun=
       for broker in $leaving; do
         if ! node drain "$broker" --dry-run; then
           for other in $begun; do node drain "$other" --cancel; done
-          fail "The cluster cannot do with $2 brokers."
+          fail "The cluster cannot do with $2 brokers. All stay${begun:+, though replicas may have left broker$begun}."
         fi
         node drain "$broker" --timeout 1 &>/dev/null || true
         begun+=" $broker"
@@ -263,10 +272,11 @@ data:
     has_quorum() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
     # Whether the others have all that this node has lost: the metadata, and a leader for each partition.
     others_have_the_data() {
-      local partitions
+      local offline
       has_quorum || return
       [ "$ROLE" = broker ] || return 0
-      partitions=$(ask 30 "$others" topics --describe 2>/dev/null) && ! grep -Eq "Leader: (none|-1|$node)\b" <<<"$partitions"
+      # Not `! grep`, which would take its own failure for a yes.
+      offline=$(ask 30 "$others" topics --describe 2>/dev/null | sed -En "/Leader: (none|-1|$node)\b/p") && [ -z "$offline" ]
     }
     # Returns when the volume is formatted and recorded.
     prepare_volume() {

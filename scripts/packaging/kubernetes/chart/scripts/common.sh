@@ -1,4 +1,5 @@
 # What the scripts share. The pod's variables are their arguments.
+# They use no here-strings: bash puts a long one into /tmp, which is read-only.
 set -euo pipefail
 scripts=/etc/corelog/chart tls=/etc/corelog/tls users=/etc/corelog/users
 # It lasts as long as the pod. `corelog env:` reads server.properties here, and KAFKA_ variables override it.
@@ -40,8 +41,12 @@ api() {
   response=$(printf '%s %s HTTP/1.0\r\nAuthorization: Bearer %s\r\nContent-Type: application/%s\r\nContent-Length: %d\r\n\r\n%s' \
     "$1" "$2" "$(cat $account/token)" "${4:-merge-patch+json}" ${#body} "$body" |
     timeout 5 openssl s_client -quiet -connect "$host:$KUBERNETES_SERVICE_PORT" -servername kubernetes.default.svc \
-      -CAfile $account/ca.crt -verify_hostname kubernetes.default.svc -verify_return_error 2>/dev/null) || true
-  status=${response%%$'\r'*} status=${status#* } status=${status:-nothing}
+      -CAfile $account/ca.crt -verify_hostname kubernetes.default.svc -verify_return_error 2>/dev/null || true
+    echo end)
+  status=nothing
+  [[ $response != HTTP/* ]] || status=${response%%$'\r'*} status=${status#* }
+  # Callers act on what a response lacks, so it must be whole. Its JSON is one line.
+  [[ $status != 20* || $response == *$'}\nend' ]] || status="an incomplete response"
   [[ $status == 20* ]]
 }
 

@@ -13,7 +13,7 @@ serves_in_part() { [[ $1 == *'phase="serving"'* && $1 =~ membership=\"(cut_off|a
 is_needed_for_bootstrap() {
   local other address
   api GET "/apis/discovery.k8s.io/v1/namespaces/$POD_NAMESPACE/endpointslices?labelSelector=kubernetes.io/service-name%3D$CLUSTER_NAME-bootstrap" || return
-  read -r other address < <(sed 's/"addresses":/\n/g' <<<"$response" |
+  read -r other address < <(echo "$response" | sed 's/"addresses":/\n/g' |
     sed -En 's/^\["([^"]+)".*"ready":true.*"targetRef":[^}]*"name":"[^"]*-([0-9]+)".*/\2 \1/p' | grep -v "^$id " | sort -n) || return 0
   ((other > id)) && serves_in_part "$(get /ready "$address")"
 }

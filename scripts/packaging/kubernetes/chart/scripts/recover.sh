@@ -5,7 +5,8 @@
 data=/var/lib/kafka/data
 
 [ "$CONTROLLERS" = 1 ] && [ "$POD_NAME" = "$CONTROLLER_PODS-0" ] || fail "This pod is not the only controller."
-[ -z "$(ls -I lost+found $data)" ] || fail "$data is not empty. Nothing was changed."
+files=$(ls -I lost+found $data)
+[ -z "$files" ] || fail "$data is not empty. Nothing was changed."
 api GET "$record_path" || fail "Cannot read the config map $record. The API server said: $status"
 trap 'rm -rf $staged' EXIT
 export KAFKA_LOG_DIRS=$staged

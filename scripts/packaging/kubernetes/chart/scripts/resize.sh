@@ -6,8 +6,11 @@
 staying=$(for ((n = 0; n < $2 && n < 3; n++)); do echo "$CLUSTER_NAME-$n.$DOMAIN:9094"; done | paste -sd,)
 node() { ask 0 "$staying" node "$@" >&2; }
 
-endpoints=$(corelog cluster list-endpoints --include-fenced-brokers --bootstrap-server "$staying" --command-config $run/client.properties)
-leaving=$(while read -r broker _; do [[ $broker =~ ^[0-9]+$ ]] && ((broker >= $2)) && echo "$broker"; done <<<"$endpoints") || true
+brokers=$(corelog cluster list-endpoints --include-fenced-brokers --bootstrap-server "$staying" --command-config $run/client.properties |
+  sed -En 's/^([0-9]+) .*/\1/p')
+[ -n "$brokers" ] || fail "The cluster lists no broker."
+leaving=
+for broker in $brokers; do ((broker < $2)) || leaving+=" $broker"; done
 
 if [ "$1" = drain ]; then
   # All drains begin first, so that no replica moves to a broker that leaves next.
@@ -15,7 +18,7 @@ if [ "$1" = drain ]; then
   for broker in $leaving; do
     if ! node drain "$broker" --dry-run; then
       for other in $begun; do node drain "$other" --cancel; done
-      fail "The cluster cannot do with $2 brokers."
+      fail "The cluster cannot do with $2 brokers. All stay${begun:+, though replicas may have left broker$begun}."
     fi
     node drain "$broker" --timeout 1 &>/dev/null || true
     begun+=" $broker"

@@ -43,10 +43,11 @@ has_quorum() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
 
 # Whether the others have all that this node has lost: the metadata, and a leader for each partition.
 others_have_the_data() {
-  local partitions
+  local offline
   has_quorum || return
   [ "$ROLE" = broker ] || return 0
-  partitions=$(ask 30 "$others" topics --describe 2>/dev/null) && ! grep -Eq "Leader: (none|-1|$node)\b" <<<"$partitions"
+  # Not `! grep`, which would take its own failure for a yes.
+  offline=$(ask 30 "$others" topics --describe 2>/dev/null | sed -En "/Leader: (none|-1|$node)\b/p") && [ -z "$offline" ]
 }
 
 # Returns when the volume is formatted and recorded.
