@@ -118,6 +118,11 @@ impl Marker {
         }
     }
 
+    /// Whether it belongs to the request to drain this broker.
+    pub fn is_drain_of(&self, id: i32) -> bool {
+        matches!(*self, Self::Drain { broker, .. } | Self::FewerRacks(broker) if broker == id)
+    }
+
     pub fn parse(key: &str) -> Option<Self> {
         let id = |text: &str| text.parse::<i32>().ok().filter(|id| *id >= 0);
         let rate = |text: &str| text.parse::<i64>().ok().filter(|rate| *rate > 0);

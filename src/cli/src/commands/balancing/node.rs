@@ -307,11 +307,7 @@ fn forget(session: &mut Session<'_, '_>, id: i32, quorum: &Quorum) -> Result<(),
         other => unless_done(other, ErrorCode::ControllerIdNotRegistered)?,
     }
     unregister(&mut session.cluster, id)?;
-    apply::write_markers(
-        &mut session.cluster,
-        &[],
-        |it| matches!(it, Marker::Drain { broker, .. } | Marker::FewerRacks(broker) if *broker == id),
-    )?;
+    apply::write_markers(&mut session.cluster, &[], |it| it.is_drain_of(id))?;
     if let Some(dir) = &session.target.dir {
         session.say(cluster_setup::remove_node(dir, id).map_err(ToolError::Failed)?)?;
     }

@@ -1,5 +1,6 @@
 //! Registering and unregistering brokers and controllers (`ClusterControlManager`).
 
+use crate::balancer::Markers;
 use crate::controller::draft::Draft;
 use crate::controller::{Decision, LocalNode, Mode, QuorumView, Refusal};
 use corelog_base::{BrokerId, ErrorCode, Uuid};
@@ -8,7 +9,7 @@ use corelog_metadata::features::{
     METADATA_VERSION_DIRECTORIES,
 };
 use corelog_metadata::image::METADATA_VERSION;
-use corelog_metadata::{BrokerEndpoint, BrokerRegistration, FeatureRange, MetadataImage, recovery};
+use corelog_metadata::{BrokerEndpoint, BrokerRegistration, FeatureRange, MetadataImage, ResourceType, recovery};
 use corelog_protocol::Message;
 use corelog_protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
 use corelog_protocol::messages::*;
@@ -175,7 +176,23 @@ pub fn unregister_broker(image: &MetadataImage, id: BrokerId, node: LocalNode) -
     let mut draft = Draft::new(image, node);
     draft.remove_from_isrs(id);
     draft.push(UnregisterBrokerRecord { broker_id: id.0, broker_epoch: broker.epoch });
+    end_drain(&mut draft, id);
     draft.finish(Ok(()))
+}
+
+/// Ends the drain of an empty broker. A new broker could take its id before the balancer's next step, and stay drained.
+fn end_drain(draft: &mut Draft, id: BrokerId) {
+    if draft.image().partitions().any(|(_, partition)| partition.replicas.contains(&id)) {
+        return;
+    }
+    for marker in Markers::of_image(draft.image()).0.iter().filter(|marker| marker.is_drain_of(id.0)) {
+        draft.push(ConfigRecord {
+            resource_type: ResourceType::Broker.id(),
+            resource_name: "".into(),
+            name: marker.key().as_str().into(),
+            value: None,
+        });
+    }
 }
 
 /// ControllerRegistration (KIP-919): a controller's endpoints and supported features.

@@ -1,6 +1,7 @@
 //! An active controller and its brokers, in virtual time.
 
 use super::*;
+use crate::balancer::{Marker, Markers};
 use corelog_base::{Instant, Now};
 use corelog_metadata::features::{self, ELR_VERSION, KRAFT_VERSION};
 use corelog_metadata::store::bootstrap_records;
@@ -216,6 +217,24 @@ fn an_unregistered_broker_loses_its_partitions_and_its_session() {
     cluster.change(|image, node| unregister_broker(image, BrokerId(1), node)).unwrap();
     cluster.pass(1, &[]);
     assert_eq!((&*cluster.state(), cluster.controller.last_contacts().count()), ("2 [2, 3] []", 2));
+}
+
+#[test]
+fn unregistering_ends_the_drain_of_an_empty_broker_only() {
+    let mut cluster = Cluster::new(3, 30);
+    cluster.register(&registration(4, 1)).unwrap();
+    let drain = |broker| Marker::Drain { broker, successor: None };
+    let set = |marker: Marker| ConfigRecord {
+        resource_type: corelog_metadata::ResourceType::Broker.id(),
+        resource_name: "".into(),
+        name: marker.key().as_str().into(),
+        value: Some("".into()),
+    };
+    cluster.node.apply([drain(1), drain(4), Marker::FewerRacks(4)].map(|marker| set(marker).into()).into());
+    for id in [1, 4] {
+        cluster.change(|image, node| unregister_broker(image, BrokerId(id), node)).unwrap();
+    }
+    assert_eq!(Markers::of_image(cluster.node.image()).0, [drain(1)].into());
 }
 
 #[test]
