@@ -112,13 +112,20 @@ class Namespace:
     @contextmanager
     def without_ports(self, pod, *ports):
         """Drops what the pod sends to or from these ports."""
-        container = self.get("pod", pod)["status"]["containerStatuses"][0]["containerID"].rpartition("/")[2]
-        pid = next(line.split()[1] for line in self.node.run("ctr", "tasks", "ls").out.splitlines() if line.startswith(container))
+        pid = self._pid(pod)
         nft = lambda rules: self.node.run("nsenter", "-t", pid, "-n", "nft", "-f", "-", input=f"{rules}\n")
         drops = "".join(f"tcp {end} {port} drop; " for end in ("dport", "sport") for port in ports)
         nft(f"table inet test {{ chain out {{ type filter hook output priority 0; {drops}}}; }}")
         yield
         nft("delete table inet test")
+
+    def crash(self, *pods):
+        """Kills the pods' processes together. The kubelet starts them again."""
+        self.node.run("bash", "-c", 'kill -KILL "$@"', "-", *map(self._pid, pods))
+
+    def _pid(self, pod):
+        container = self.get("pod", pod)["status"]["containerStatuses"][0]["containerID"].rpartition("/")[2]
+        return next(line.split()[1] for line in self.node.run("ctr", "tasks", "ls").out.splitlines() if line.startswith(container))
 
     def load(self, service, topic, properties=None):
         """Starts a producer on an existing, empty topic. `service` is `NAME:PORT`, and `properties` a file."""

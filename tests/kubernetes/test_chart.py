@@ -70,21 +70,43 @@ def test_applying_the_template_keeps_the_id_and_formats_over_no_lost_cluster(nam
     namespace.wait_until_ready("corelog-1")
     assert (release.cluster_id(), release.replicas("orders"), release.records("orders", 1)) == (cluster_id, {0, 1, 2}, ["kept"])
 
-    # The others lack the second topic, so its loss needs consent. The first makes the list of partitions longer than a pipe.
-    release.tool("topics", "--create", "--topic", "m" * 249, "--partitions", "300")
-    assert len(release.tool("topics", "--describe")) > 2**16
-    release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "1")
-    release.follow("lost-volume")
-    release.wait_for_log("corelog-1", "Not formatting")
-    eventually(lambda: "Startup probe failed: Not formatting" in namespace.kubectl("events").out, "the reason in an event", pause=1)
-    release.follow("give-up")
-    eventually(lambda: 1 in release.replicas("orders"), "node 1 is in sync", 120, pause=1)
-
     release.lose_volumes(*pods)
     release.set({"brokers.count": 4, "config": {"num.partitions": 2}}).apply_template()
     for pod in pods:
         release.wait_for_log(pod, "Not formatting")
         assert "meta.properties" not in namespace.execute(pod, "ls", "/var/lib/kafka/data").out
+    eventually(lambda: "Startup probe failed: Not formatting" in namespace.kubectl("events").out, "the reason in an event", pause=1)
+
+
+@pytest.mark.long
+def test_partitions_that_wait_for_a_lost_broker_do_not_keep_it_from_formatting(namespace, release):
+    pods = ["corelog-0", "corelog-1", "corelog-2"]
+    release.set({"brokers.count": 3, "dnsDelaySeconds": 0}).install()
+    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    old = release.pods()["corelog-1"]
+    namespace.kubectl("delete", "pvc", "data-corelog-1", "--wait=false")
+    namespace.crash(*pods)
+    namespace.kubectl("delete", "pod", "corelog-1", "--grace-period=1", "--wait=false")
+    eventually(lambda: release.pods().get("corelog-1", old) != old, "a new pod", 120, pause=1)
+    namespace.wait_until_ready("corelog-1", *pods)
+    eventually(lambda: release.replicas("orders") == {0, 1, 2}, "all replicas are in sync", 120, pause=1)
+    assert release.records("orders", 1) == ["kept"]
+
+
+@pytest.mark.long
+def test_two_lost_voters_are_recovered_from_the_third(namespace, release):
+    release.set({"brokers.count": 3, "dnsDelaySeconds": 0}).install()
+    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.lose_volumes("corelog-0", "corelog-2")
+    for pod in "corelog-0", "corelog-2":
+        release.wait_for_log(pod, "Not formatting")
+    old = set(release.pods().values())
+    release.follow("recover", {"in corelog-0": "in corelog-0 corelog-2"})
+    release.follow("restart")
+    eventually(lambda: not old & set(release.pods().values()), "new pods", 300, pause=1)
+    namespace.wait_until_ready("corelog-0", "corelog-1", "corelog-2")
+    eventually(lambda: release.replicas("orders") == {0, 1, 2}, "all replicas are in sync", 120, pause=1)
+    assert release.records("orders", 1) == ["kept"]
 
 
 @pytest.mark.long
@@ -97,6 +119,8 @@ def test_brokers_that_all_lost_their_volumes_do_not_format_under_living_controll
     release.lose_volumes("corelog-0", "corelog-1")
     for pod in "corelog-0", "corelog-1":
         release.wait_for_log(pod, "Not formatting")
+    release.follow("give-up")
+    namespace.wait_until_ready("corelog-0", "corelog-1")
 
 
 @pytest.mark.long
@@ -111,8 +135,9 @@ def test_the_only_controller_is_recovered_from_a_broker(namespace, release):
     for source in "true", "kubectl exec corelog-1 -- tar -C /var/lib/kafka/data -c __cluster_metadata-0 | head -c 3000":
         assert release.shell(f"{source} | {recover.format('corelog-0')}", check=False).code
         assert namespace.execute("corelog-0", "ls", "/var/lib/kafka/data").out == ""
-    assert "not the only controller" in release.shell(f"true | {recover.format('corelog-1')}", check=False).err
+    assert "not a controller" in release.shell(f"true | {recover.format('corelog-1')}", check=False).err
     release.follow("recover")
+    release.follow("restart")
     eventually(lambda: not old & set(release.pods().values()), "new pods", 300, pause=1)
     namespace.wait_until_ready("corelog-0", "corelog-1")
     assert (release.replicas("orders"), release.records("orders", 1)) == ({0, 1}, ["kept"])

@@ -38,6 +38,10 @@ def test_no_script_needs_a_temporary_file():
     assert scripts and [script.name for script in scripts if "<<" in script.read_text()] == []
 
 
+def test_a_namespace_stays_text():
+    assert {it["metadata"].get("namespace", "y") for it in objects("--namespace", "y", *EVERYTHING).values()} == {"y"}
+
+
 def test_every_object_fits_the_strict_schema():
     manifest = list(yaml.safe_load_all((FOLDER / "corelog.yaml").read_text()))
     built_in = [found for found in objects(*EVERYTHING).values() if not found["apiVersion"].startswith("monitoring.")]

@@ -134,12 +134,12 @@ data:
     is_ok "$answer" || { serves_in_part "$answer" && is_needed_for_bootstrap; } || fail "${answer##*$'\n'}"
     [ ! -e $run/users-pending ] || fail "The users' passwords are not set yet."
   recover.sh: |
-    # Restores the only controller's metadata log onto its empty volume, from a tar archive of a broker's log on standard input.
+    # Restores a controller's metadata log onto its empty volume, from a tar archive of another node's log on standard input.
     # meta.properties comes last: with that file alone, a restart in the middle would begin an empty cluster.
     . "${0%/*}/common.sh"
     . $scripts/volume.sh
     data=/var/lib/kafka/data
-    [ "$CONTROLLERS" = 1 ] && [ "$POD_NAME" = "$CONTROLLER_PODS-0" ] || fail "This pod is not the only controller."
+    [ "$POD_NAME" = "$CONTROLLER_PODS-$id" ] && ((id < CONTROLLERS)) || fail "This pod is not a controller."
     files=$(ls -I lost+found $data)
     [ -z "$files" ] || fail "$data is not empty. Nothing was changed."
     api GET "$record_path" || fail "Cannot read the config map $record. The API server said: $status"
@@ -148,7 +148,12 @@ data:
     corelog storage format --config env: --cluster-id="$(field id)"
     tar -C $staged -x
     compgen -G "$staged/__cluster_metadata-0/*.log" >/dev/null || fail "The input has no metadata log. Nothing was changed."
-    corelog storage recover-quorum --config env: --execute
+    if [ "$CONTROLLERS" = 1 ]; then
+      corelog storage recover-quorum --config env: --execute
+    else
+      # It has the other node's vote. Without it, this voter waits for all others, and they elect the best log.
+      rm -f $staged/__cluster_metadata-0/quorum-state
+    fi
     for file in $staged/*; do [ "$file" = $staged/meta.properties ] || mv "$file" $data; done
     sync -f $data
     mv $staged/meta.properties $data
@@ -269,15 +274,10 @@ data:
       api PATCH "$record_path" \
         "{\"metadata\":{\"resourceVersion\":\"$version\"},\"data\":{\"id\":\"$cluster_id\",\"controllers\":\"$controllers\"$nodes}}"
     }
-    has_quorum() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
-    # Whether the others have all that this node has lost: the metadata, and a leader for each partition.
-    others_have_the_data() {
-      local offline
-      has_quorum || return
-      [ "$ROLE" = broker ] || return 0
-      # Not `! grep`, which would take its own failure for a yes.
-      offline=$(ask 30 "$others" topics --describe 2>/dev/null | sed -En "/Leader: (none|-1|$node)\b/p") && [ -z "$offline" ]
-    }
+    # Whether the cluster has outlived this volume: another broker runs, and the quorum has a leader. The controller then decides
+    # about the partitions, as under Kafka. Asking for their leaders would wait for elections that need this node.
+    # One surviving voter is not enough, because two empty ones can elect each other before it reaches them.
+    cluster_survives() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
     # Returns when the volume is formatted and recorded.
     prepare_volume() {
       local volume_id recorded
@@ -305,13 +305,13 @@ data:
           if-empty) break ;;
         esac
         [ -n "$recorded" ] || break
-        ! others_have_the_data || break
-        if [[ $roles == *controller ]] && ! has_quorum; then
+        ! cluster_survives || break
+        if [[ $roles == *controller ]]; then
           waits "Not formatting: node $node has lost its volume, and the controllers have no quorum. Without the metadata, ALL topics \
-    would be lost. Start the other controllers, bring the volume back and delete the pod, or see docs/start/KUBERNETES.md#a-lost-volume"
+    would be lost. Start the other nodes, bring the volume back and delete the pod, or copy the metadata: docs/start/KUBERNETES.md#a-lost-volume"
         else
-          waits "Not formatting: node $node has lost its volume, and the other nodes are down or lack some of its data. \
-    Bring the volume back and delete the pod, or give up that data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
+          waits "Not formatting: node $node has lost its volume, and the other brokers or the controllers are down. \
+    Start them, bring the volume back and delete the pod, or give up its data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
         fi
       done
       if [ -z "$volume_id" ]; then

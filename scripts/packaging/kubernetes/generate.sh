@@ -11,5 +11,5 @@ install -D -m 644 "$here/../../../tuning/prometheus/corelog-alerts.yml" "$output
   echo "# generate.sh makes this file from the chart. Edit your own copy."
   # Without a namespace, the file goes wherever kubectl is told.
   helm template corelog "$here/chart" --namespace NONE --kube-version 1.28.0 --values "$here/manifest-values.yaml" |
-    sed '/^ *namespace: NONE$/d; /^# Source: /d; /^$/d'
+    sed '/^ *namespace: "NONE"$/d; /^# Source: /d; /^$/d'
 } >"$output/corelog.yaml"

@@ -39,16 +39,10 @@ read_record() {
     "{\"metadata\":{\"resourceVersion\":\"$version\"},\"data\":{\"id\":\"$cluster_id\",\"controllers\":\"$controllers\"$nodes}}"
 }
 
-has_quorum() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
-
-# Whether the others have all that this node has lost: the metadata, and a leader for each partition.
-others_have_the_data() {
-  local offline
-  has_quorum || return
-  [ "$ROLE" = broker ] || return 0
-  # Not `! grep`, which would take its own failure for a yes.
-  offline=$(ask 30 "$others" topics --describe 2>/dev/null | sed -En "/Leader: (none|-1|$node)\b/p") && [ -z "$offline" ]
-}
+# Whether the cluster has outlived this volume: another broker runs, and the quorum has a leader. The controller then decides
+# about the partitions, as under Kafka. Asking for their leaders would wait for elections that need this node.
+# One surviving voter is not enough, because two empty ones can elect each other before it reaches them.
+cluster_survives() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
 
 # Returns when the volume is formatted and recorded.
 prepare_volume() {
@@ -77,13 +71,13 @@ prepare_volume() {
       if-empty) break ;;
     esac
     [ -n "$recorded" ] || break
-    ! others_have_the_data || break
-    if [[ $roles == *controller ]] && ! has_quorum; then
+    ! cluster_survives || break
+    if [[ $roles == *controller ]]; then
       waits "Not formatting: node $node has lost its volume, and the controllers have no quorum. Without the metadata, ALL topics \
-would be lost. Start the other controllers, bring the volume back and delete the pod, or see docs/start/KUBERNETES.md#a-lost-volume"
+would be lost. Start the other nodes, bring the volume back and delete the pod, or copy the metadata: docs/start/KUBERNETES.md#a-lost-volume"
     else
-      waits "Not formatting: node $node has lost its volume, and the other nodes are down or lack some of its data. \
-Bring the volume back and delete the pod, or give up that data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
+      waits "Not formatting: node $node has lost its volume, and the other brokers or the controllers are down. \
+Start them, bring the volume back and delete the pod, or give up its data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
     fi
   done
   if [ -z "$volume_id" ]; then

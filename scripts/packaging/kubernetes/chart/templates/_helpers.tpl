@@ -2,7 +2,7 @@
 {{- define "corelog.metadata" -}}
 {{- $root := index . 0 -}}
 name: {{ $root.Release.Name }}{{ index . 1 }}
-namespace: {{ $root.Release.Namespace }}
+namespace: {{ quote $root.Release.Namespace }}
 labels:
   app.kubernetes.io/name: {{ $root.Release.Name }}
   app.kubernetes.io/instance: {{ $root.Release.Name }}
