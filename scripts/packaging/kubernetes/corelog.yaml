@@ -97,7 +97,7 @@ data:
         echo end)
       status=nothing
       [[ $response != HTTP/* ]] || status=${response%%$'\r'*} status=${status#* }
-      # Callers act on what a response lacks, so it must be whole. Its JSON is one line.
+      # A key that is missing allows formatting, so a truncated response is an error. Only the end of the JSON has a newline.
       [[ $status != 20* || $response == *$'}\nend' ]] || status="an incomplete response"
       [[ $status == 20* ]]
     }
@@ -151,7 +151,7 @@ data:
     if [ "$CONTROLLERS" = 1 ]; then
       corelog storage recover-quorum --config env: --execute
     else
-      # It has the other node's vote. Without it, this voter waits for all others, and they elect the best log.
+      # quorum-state has the source node's vote. Without that file, this voter waits for all others, and they elect the best log.
       rm -f $staged/__cluster_metadata-0/quorum-state
     fi
     for file in $staged/*; do [ "$file" = $staged/meta.properties ] || mv "$file" $data; done
@@ -177,7 +177,7 @@ data:
       for broker in $leaving; do
         if ! node drain "$broker" --dry-run; then
           for other in $begun; do node drain "$other" --cancel; done
-          fail "The cluster cannot do with $2 brokers. All stay${begun:+, though replicas may have left broker$begun}."
+          fail "The cluster cannot do with $2 brokers. No broker was removed.${begun:+ Replicas may already have moved off these brokers:$begun}"
         fi
         node drain "$broker" --timeout 1 &>/dev/null || true
         begun+=" $broker"

@@ -45,7 +45,7 @@ api() {
     echo end)
   status=nothing
   [[ $response != HTTP/* ]] || status=${response%%$'\r'*} status=${status#* }
-  # Callers act on what a response lacks, so it must be whole. Its JSON is one line.
+  # A key that is missing allows formatting, so a truncated response is an error. Only the end of the JSON has a newline.
   [[ $status != 20* || $response == *$'}\nend' ]] || status="an incomplete response"
   [[ $status == 20* ]]
 }

@@ -16,7 +16,7 @@ compgen -G "$staged/__cluster_metadata-0/*.log" >/dev/null || fail "The input ha
 if [ "$CONTROLLERS" = 1 ]; then
   corelog storage recover-quorum --config env: --execute
 else
-  # It has the other node's vote. Without it, this voter waits for all others, and they elect the best log.
+  # quorum-state has the source node's vote. Without that file, this voter waits for all others, and they elect the best log.
   rm -f $staged/__cluster_metadata-0/quorum-state
 fi
 for file in $staged/*; do [ "$file" = $staged/meta.properties ] || mv "$file" $data; done

@@ -18,7 +18,7 @@ if [ "$1" = drain ]; then
   for broker in $leaving; do
     if ! node drain "$broker" --dry-run; then
       for other in $begun; do node drain "$other" --cancel; done
-      fail "The cluster cannot do with $2 brokers. All stay${begun:+, though replicas may have left broker$begun}."
+      fail "The cluster cannot do with $2 brokers. No broker was removed.${begun:+ Replicas may already have moved off these brokers:$begun}"
     fi
     node drain "$broker" --timeout 1 &>/dev/null || true
     begun+=" $broker"

@@ -28,7 +28,7 @@ spec:
         request.userInfo.username == 'system:serviceaccount:kube-system:statefulset-controller' ||
         'system:masters' in request.userInfo.groups && !has(request.options.propagationPolicy) && !has(oldObject.metadata.deletionTimestamp)
   variables:
-    {{- /* The status also counts pods that a lower count removes, which could stand in for one that is down. */}}
+    {{- /* During a scale-down, readyReplicas includes the pods that are leaving, and so could hide one that is down. */}}
     - {name: ready, expression: "params.status.replicas > params.spec.replicas ? 0 : params.status.?readyReplicas.orValue(0)"}
     - name: isRoll
       expression: >-
