@@ -68,9 +68,7 @@ impl Request {
 
     fn replaces(self, flags: &Flags, marker: &Marker) -> bool {
         match (self, marker) {
-            (Self::Drain { broker: own, .. }, Marker::Drain { broker, .. } | Marker::FewerRacks(broker)) => {
-                own == *broker
-            }
+            (Self::Drain { broker, .. }, _) if marker.is_drain_of(broker) => true,
             (Self::Rebalance(_), Marker::Rebalance | Marker::RebalanceCancelled) => true,
             (_, Marker::RequestedRate(_)) => flags.throttle.is_some(),
             _ => false,
