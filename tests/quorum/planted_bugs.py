@@ -42,6 +42,7 @@ BUGS = [
         "true",
     ),
     ("an added static voter votes before a leader lists it", "membership.rs", "response.error != ErrorCode::VoterNotFound", "true"),
+    ("empty voters elect each other beside one with records", "recovery.rs", "response.body != Body::VoteGranted", "false"),
     ("a removed leader counts its own vote", "election.rs", "self.is_voter().then_some(candidate.id)", "Some(candidate.id)"),
     (
         "a voter change does not wait for the previous one",

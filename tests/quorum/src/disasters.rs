@@ -1,5 +1,5 @@
 //! Faults after which two histories can share a cluster id: a voter is formatted again, a quorum is recovered from one log,
-//! or static voters are added.
+//! or static voters are added or emptied.
 
 use crate::disk::Disk;
 use crate::replica::{Election, RECOVERY_EPOCH_STEP, Replica, VoterSet};
@@ -91,5 +91,29 @@ pub fn add_static_voters(world: &mut World, leader: usize) {
     world.run_for(away);
     world.nodes[leader].disk.static_voters = voters;
     world.start(leader);
+    converge(world);
+}
+
+/// All static voters but one lose their disks. They reach that one, which cannot reach them yet, and must elect its log.
+pub fn empty_static_voters(world: &mut World, survivor: usize) {
+    world.note(survivor, "majority emptied");
+    let voters = world.nodes[survivor].disk.static_voters.clone();
+    let emptied = Vec::from_iter(voters.iter().map(|voter| voter.key.id.0 as usize).filter(|node| *node != survivor));
+    for &node in &emptied {
+        world.crash(node);
+        let directory = world.nodes[node].disk.directory;
+        world.nodes[node].disk =
+            Disk { directory, static_voters: voters.clone(), needs_recovery: true, ..Disk::default() };
+    }
+    if world.random.percent(50) {
+        world.crash(survivor);
+        world.start(survivor);
+    }
+    world.nodes[survivor].unresolved_until = world.now.plus(world.random.up_to_ms(20_000));
+    for node in emptied {
+        let pause = world.random.up_to_ms(5000);
+        world.run_for(pause);
+        world.start(node);
+    }
     converge(world);
 }

@@ -32,6 +32,7 @@ const SITUATIONS: &[&str] = &[
     "leader refused",
     "leader removed",
     "log truncated",
+    "majority emptied",
     "quorum recovered",
     "snapshot installed",
     "snapshot refused",

@@ -29,6 +29,8 @@ pub struct Node {
     pub stalled_until: Instant,
     pub frozen_until: Instant,
     pub full_until: Instant,
+    /// It answers requests, but cannot resolve the names of the other nodes.
+    pub unresolved_until: Instant,
 }
 
 impl Node {
@@ -314,7 +316,7 @@ impl World {
             }
             return;
         };
-        match self.address(to) {
+        match self.address(to).filter(|_| self.now >= self.nodes[from.node].unresolved_until) {
             Some(address) => self.transmit(from.node, address, Delivery::Request(caller, request)),
             None => self.transmit(to, from, Delivery::Response(id, Response::bare(Response::UNREACHABLE))),
         }

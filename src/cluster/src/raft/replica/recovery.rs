@@ -3,7 +3,7 @@
 //! (docs/cluster/RESTORING_A_VOTER.md).
 
 use super::outbox::Channel;
-use super::{Action, Fetch, LogPosition, Replica, ReplicaKey, Request, Response};
+use super::{Action, Body, Fetch, LogPosition, Replica, ReplicaKey, Request, Response};
 use corelog_base::{BrokerId, ErrorCode, Instant, LeaderEpoch, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(super) struct Recovery {
     surveyed_epoch: LeaderEpoch,
     /// For each voter a position that its log did not exceed, at some time since the start.
     log_ends: BTreeMap<BrokerId, LogPosition>,
-    /// Another node has had a leader, so the cluster is not new.
+    /// Another node has records or has had a leader, so the cluster is not new.
     has_seen_history: bool,
     /// The voters that cannot be probed: Kafka 3.9.
     without_pre_vote: BTreeSet<BrokerId>,
@@ -38,9 +38,9 @@ impl Recovery {
 }
 
 impl Replica {
-    /// An address in the log may belong to another node by now, and only a probe shows who answers.
+    /// Only a probe shows who answers at an address, and whether that voter's log is empty.
     fn surveys_by_probe(&self, voter: BrokerId) -> bool {
-        self.log.voters.is_some() && self.recovery.as_ref().is_some_and(|it| !it.without_pre_vote.contains(&voter))
+        self.recovery.as_ref().is_some_and(|it| !it.without_pre_vote.contains(&voter))
     }
 
     pub(super) fn note_recovery_response(&mut self, channel: Channel, sent_at: Instant, response: &Response) {
@@ -51,6 +51,8 @@ impl Replica {
         if response.error == ErrorCode::UnsupportedVersion {
             recovery.without_pre_vote.insert(voter);
         } else if response.leader.epoch.0 >= 0 && (response.error.is_ok() || !was_probe) {
+            // The voters of a new cluster grant a probe, whose log is as empty as theirs.
+            recovery.has_seen_history |= was_probe && response.body != Body::VoteGranted;
             recovery.surveyed.insert(voter, sent_at);
             recovery.surveyed_epoch = recovery.surveyed_epoch.max(response.leader.epoch);
         }
