@@ -3,7 +3,8 @@
 use super::AvoidedLeaders;
 use super::{Decision, LocalNode};
 use corelog_base::Offset;
-use corelog_metadata::{MetadataImage, MetadataRecord};
+use corelog_metadata::{MetadataImage, MetadataRecord, ResourceType};
+use corelog_protocol::messages::ConfigRecord;
 
 /// Records that are not appended yet, and the image they lead to.
 pub struct Draft {
@@ -42,6 +43,18 @@ impl Draft {
         match self.image.apply(&record) {
             Ok(()) => self.records.push(record),
             Err(error) => tracing::error!("the controller dropped an invalid record: {error}"),
+        }
+    }
+
+    /// `None` deletes the key. A value that is already set needs no record.
+    pub fn set_config(&mut self, kind: ResourceType, name: &str, key: &str, value: Option<&str>) {
+        if self.image.config_value(kind, name, key) != value {
+            self.push(ConfigRecord {
+                resource_type: kind.id(),
+                resource_name: name.into(),
+                name: key.into(),
+                value: value.map(Into::into),
+            });
         }
     }
 

@@ -182,16 +182,13 @@ pub fn unregister_broker(image: &MetadataImage, id: BrokerId, node: LocalNode) -
 
 /// Ends the drain of an empty broker. A new broker could take its id before the balancer's next step, and stay drained.
 fn end_drain(draft: &mut Draft, id: BrokerId) {
-    if draft.image().partitions().any(|(_, partition)| partition.replicas.contains(&id)) {
+    let mut markers = Markers::of_image(draft.image()).0;
+    markers.retain(|marker| marker.is_drain_of(id.0));
+    if markers.is_empty() || draft.image().partitions().any(|(_, partition)| partition.replicas.contains(&id)) {
         return;
     }
-    for marker in Markers::of_image(draft.image()).0.iter().filter(|marker| marker.is_drain_of(id.0)) {
-        draft.push(ConfigRecord {
-            resource_type: ResourceType::Broker.id(),
-            resource_name: "".into(),
-            name: marker.key().as_str().into(),
-            value: None,
-        });
+    for marker in &markers {
+        draft.set_config(ResourceType::Broker, "", &marker.key(), None);
     }
 }
 

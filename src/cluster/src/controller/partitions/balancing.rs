@@ -9,7 +9,6 @@ use crate::controller::draft::Draft;
 use crate::controller::{Decision, LocalNode};
 use corelog_base::{BrokerId, TopicIdPartition, TopicPartition};
 use corelog_metadata::{MetadataImage, ResourceType};
-use corelog_protocol::messages::ConfigRecord;
 use corelog_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 
 /// Does nothing, and answers false, if a request or setting has changed since the image that the step has `seen`.
@@ -45,10 +44,10 @@ pub fn apply_balancer_changes(
             draft.image().config_value(ResourceType::Topic, topic, THROTTLED_REPLICAS),
             is_throttled,
         );
-        configure(&mut draft, ResourceType::Topic, topic, THROTTLED_REPLICAS, list.as_deref());
+        draft.set_config(ResourceType::Topic, topic, THROTTLED_REPLICAS, list.as_deref());
     }
     for (key, value) in [changes.keys_to_set(), changes.keys_to_remove()].concat() {
-        configure(&mut draft, ResourceType::Broker, "", &key, value.as_deref());
+        draft.set_config(ResourceType::Broker, "", &key, value.as_deref());
     }
     draft.finish(true)
 }
@@ -79,15 +78,4 @@ fn reassign(draft: &mut Draft, own: &Move, replicas: Option<&[i32]>) -> bool {
         Err(refusal) => tracing::warn!(reason, "the balancer cannot {verb} the move of {partition}: {}", refusal.code),
     }
     outcome.is_ok()
-}
-
-fn configure(draft: &mut Draft, kind: ResourceType, name: &str, key: &str, value: Option<&str>) {
-    if draft.image().config_value(kind, name, key) != value {
-        draft.push(ConfigRecord {
-            resource_type: kind.id(),
-            resource_name: name.into(),
-            name: key.into(),
-            value: value.map(Into::into),
-        });
-    }
 }
