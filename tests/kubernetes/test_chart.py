@@ -94,18 +94,33 @@ def test_partitions_that_wait_for_a_lost_broker_do_not_keep_it_from_formatting(n
 
 
 @pytest.mark.long
-def test_two_lost_voters_are_recovered_from_the_third(namespace, release):
+def test_two_lost_voters_get_the_metadata_from_the_third(namespace, release):
     release.set({"brokers.count": 3, "dnsDelaySeconds": 0}).install()
     release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "2")
+    release.tool("console-producer", "--topic", "single", input="lost\n")
     release.lose_volumes("corelog-0", "corelog-2")
-    for pod in "corelog-0", "corelog-2":
-        release.wait_for_log(pod, "Not formatting")
-    old = set(release.pods().values())
-    release.follow("recover", {"in corelog-0": "in corelog-0 corelog-2"})
-    release.follow("restart")
-    eventually(lambda: not old & set(release.pods().values()), "new pods", 300, pause=1)
     namespace.wait_until_ready("corelog-0", "corelog-1", "corelog-2")
     eventually(lambda: release.replicas("orders") == {0, 1, 2}, "all replicas are in sync", 120, pause=1)
+    assert release.records("orders", 1) == ["kept"]
+    release.tool("console-producer", "--topic", "single", input="new\n")
+    assert release.records("single", 1) == ["new"]
+
+
+@pytest.mark.long
+def test_all_controllers_are_recovered_from_a_broker(namespace, release):
+    controllers = [f"corelog-controller-{n}" for n in range(3)]
+    release.set({"brokers.count": 2, "controllers.separate": True, "controllers.count": 3, "replicationFactor": 2, "dnsDelaySeconds": 0}).install()
+    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.lose_volumes(*controllers)
+    for pod in controllers:
+        release.wait_for_log(pod, "Not formatting")
+    old = set(release.pods().values())
+    release.follow("recover", {"in corelog-0": "in " + " ".join(controllers)})
+    release.follow("restart")
+    eventually(lambda: not old & set(release.pods().values()), "new pods", 300, pause=1)
+    namespace.wait_until_ready("corelog-0", "corelog-1", *controllers)
+    eventually(lambda: release.replicas("orders") == {0, 1}, "all replicas are in sync", 120, pause=1)
     assert release.records("orders", 1) == ["kept"]
 
 

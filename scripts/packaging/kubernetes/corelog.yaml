@@ -276,8 +276,20 @@ data:
     }
     # Whether the cluster has outlived this volume: another broker runs, and the quorum has a leader. The controller then decides
     # about the partitions, as under Kafka. Asking for their leaders would wait for elections that need this node.
-    # One surviving voter is not enough, because two empty ones can elect each other before it reaches them.
     cluster_survives() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
+    # Whether another controller runs with its metadata log. Empty voters that reach it elect no other log, even if they are a majority.
+    voter_survives() {
+      local n host health
+      for ((n = 0; n < CONTROLLERS; n++)); do
+        ((n != id)) || continue
+        host=$CONTROLLER_PODS-$n.$CONTROLLER_PODS.${DOMAIN#*.}
+        health=$(get /health "$host")
+        # The volume of a pod that is stopping may be about to go too.
+        [[ -n $health && ! $health =~ \"(stopping|shutting_down)\" ]] || continue
+        [[ $(get /metrics "$host") != *$'\ncorelog_quorum_recovering 0\n'* ]] || return 0
+      done
+      return 1
+    }
     # Returns when the volume is formatted and recorded.
     prepare_volume() {
       local volume_id recorded
@@ -307,7 +319,8 @@ data:
         [ -n "$recorded" ] || break
         ! cluster_survives || break
         if [[ $roles == *controller ]]; then
-          waits "Not formatting: node $node has lost its volume, and the controllers have no quorum. Without the metadata, ALL topics \
+          ! voter_survives || break
+          waits "Not formatting: node $node has lost its volume, and no controller runs with the metadata. Without that, ALL topics \
     would be lost. Start the other nodes, bring the volume back and delete the pod, or copy the metadata: docs/start/KUBERNETES.md#a-lost-volume"
         else
           waits "Not formatting: node $node has lost its volume, and the other brokers or the controllers are down. \
