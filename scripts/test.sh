@@ -71,8 +71,6 @@ missing_packages() { # Debian packages of the commands that are missing
   has kcat || want+=(kcat)
   has mosquitto || has /usr/sbin/mosquitto || want+=(mosquitto)
   has mosquitto_pub || want+=(mosquitto-clients)
-  has javac || want+=(openjdk-17-jdk-headless) # its launcher runs a source file
-  has mvn || want+=(maven)
   has make || want+=(make)
   has g++ || want+=(g++)
   [ -e /usr/include/zstd.h ] && [ -e /usr/include/zlib.h ] && [ -e /usr/include/openssl/ssl.h ] || want+=(libzstd-dev zlib1g-dev libssl-dev) # for librdkafka's own tests
@@ -89,12 +87,9 @@ missing_packages() { # Debian packages of the commands that are missing
     has iptables || want+=(iptables)
     has nft || want+=(nftables)
   fi
-  has python3 || want+=(python3)
   [ -x /usr/sbin/krb5kdc ] && [ -x /usr/sbin/kadmin.local ] && has kinit || want+=(krb5-kdc krb5-admin-server krb5-user)
   compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null || want+=(libsasl2-modules-gssapi-mit) # Kerberos for kcat
   /usr/bin/python3 -c 'import gssapi' 2>/dev/null || want+=(python3-gssapi) # and for kafka-python
-  has npm || want+=(nodejs npm)
-  python3 -c 'import ensurepip, venv' 2>/dev/null || want+=(python3-venv)
   echo "${want[*]}"
 }
 install_packages() {
@@ -103,9 +98,17 @@ install_packages() {
   "${root[@]}" apt-get update -q && "${root[@]}" apt-get install -y -q --no-install-recommends "$@"
 }
 refuse() { echo "test.sh: $*" >&2; exit 2; }
+# require_version NAME OLDEST COMMAND...: the first number that the command prints is the version
+require_version() {
+  local found; found=$("${@:3}" 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)*' | head -1)
+  printf '%s\n' "$2" "${found:-0}" | sort -CV || refuse "install $1 $2 or newer first (found: ${found:-none})"
+}
 # confirm PACKAGES: checks for what the script cannot install, and asks before anything is written outside the checkout
 confirm() {
-  has go || refuse "install Go 1.21 or newer first"
+  require_version Go 1.27 go version
+  require_version JDK 25 javac -version
+  require_version Maven 3.10 mvn --version
+  require_version Node.js 26 node --version
   has micromamba || has mamba || has conda || refuse "install micromamba, mamba or conda first: MinIO comes from conda-forge"
   [ -z "$1" ] || has apt-get || refuse "install what these Debian packages contain first: $1"
   [ -n "$1" ] || [ ! -d "$tools/kafka" ] || return 0
@@ -119,7 +122,7 @@ confirm() {
   [[ $answer == [yY]* ]] || refuse "nothing was installed. To agree in advance: scripts/test.sh $only --yes"
 }
 python_packages() {
-  [ -x "$tools/venv/bin/python" ] || python3 -m venv "$tools/venv" || return
+  [ "$("$tools/venv/bin/python" --version 2>/dev/null)" = "$(python3 --version)" ] || python3 -m venv --clear "$tools/venv" || return
   cmp -s tests/requirements.txt "$tools/venv/installed" && return
   "$tools/venv/bin/python" -m pip install -q --no-cache-dir --disable-pip-version-check -r tests/requirements.txt && cp tests/requirements.txt "$tools/venv/installed"
 }
@@ -149,13 +152,14 @@ install_mdbook() { # builds the manual's site
     "$(command -v micromamba || command -v mamba || command -v conda)" create -y -q -p "$tools/mdbook" --override-channels -c conda-forge mdbook=0.5.2
 }
 avro_jar() { # the judge of Avro's verdicts; Kafka's jars have its dependencies
-  [ -f "$tools/avro/avro-1.12.1.jar" ] ||
-    mvn -q -B -f tests/harness/pom.xml dependency:copy -Dartifact=org.apache.avro:avro:1.12.1 -DoutputDirectory="$tools/avro"
+  [ ! -f "$tools/avro/avro-1.12.2.jar" ] || return 0
+  rm -rf "$tools/avro"
+  mvn -q -B -f tests/harness/pom.xml dependency:copy -Dartifact=org.apache.avro:avro:1.12.2 -DoutputDirectory="$tools/avro"
 }
 librdkafka() { # its C code is not optimized, which takes a third of the time; CFLAGS must not reach the broker's build
   CFLAGS="-O0 -g0" CARGO_PROFILE_RELEASE_OPT_LEVEL=1 cargo build --release -p corelog-clients --target-dir "$tools/librdkafka"
 }
-franz_go() { # any Go since 1.21 fetches the version that go.mod names by itself
+franz_go() {
   (cd tests/clients/franz-go && go build -o "$tools/franz-go" . && go build -o "$tools/franz-go-kerberos" ./kerberos)
 }
 mqtt_js() {
@@ -262,6 +266,9 @@ debug_build() {
   step "debug build" "${with_clippy[@]}" cargo build "${workspace[@]}" --bins --tests
 }
 
+# Python 3.15 has no wheel of lz4 yet.
+require_version Python "$(cat .python-version)" python3 --version
+python3 -c 'import ensurepip' 2>/dev/null || refuse "install Python's venv module first (Debian: python3-venv)"
 case $only in basic | lint) ;; *) missing=$(missing_packages); confirm "$missing" ;; esac
 exec </dev/null
 if [ "$only" = lint ]; then
@@ -269,7 +276,6 @@ if [ "$only" = lint ]; then
   start_lint; collect rustfmt clippy mypy; finish
 fi
 if [ "$only" = basic ]; then
-  python3 -c 'import ensurepip, tomllib' 2>/dev/null || refuse "install Python 3.11 or newer with venv first (Debian: python3-venv)"
   start "python packages" python_packages
   start_release_build
   debug_build

@@ -7,11 +7,11 @@ for suite in "$@"; do case $suite in
 kafka-python)
   [ -e "$tools/kafka-python/test" ] && continue
   at=$tools/kafka-python-sdist; rm -rf "$at"; mkdir "$at"
-  "$tools/venv/bin/python" -m pip download -q --no-deps --no-binary :all: -d "$at" kafka-python==3.0.12
+  "$tools/venv/bin/python" -m pip download -q --no-deps --no-binary :all: -d "$at" kafka-python==3.0.13
   tar xzf "$at"/*.tar.gz -C "$at"
-  touch "$at/kafka_python-3.0.12/test/__init__.py" # else Python's own package of that name is found
-  cp kafka_python_service.py "$at/kafka_python-3.0.12/test/service.py"
-  mv "$at/kafka_python-3.0.12" "$tools/kafka-python"; rm -r "$at" ;;
+  touch "$at/kafka_python-3.0.13/test/__init__.py" # else Python's own package of that name is found
+  cp kafka_python_service.py "$at/kafka_python-3.0.13/test/service.py"
+  mv "$at/kafka_python-3.0.13" "$tools/kafka-python"; rm -r "$at" ;;
 librdkafka | librdkafka-share) # its sources and tests come in this package. scripts/test.sh installs the libraries that it needs
   at=$tools/librdkafka-tests
   [ -x "$at/tests/test-runner" ] && continue

@@ -2,7 +2,7 @@
 # install.sh DIR: installs MinIO from conda-forge into DIR/minio. With LONG set, also Azurite from npm into DIR/azurite.
 set -euo pipefail
 tools=$1
-minio=2025.01.20.14.49.07 azurite=3.33.0
+minio=2025.01.20.14.49.07 azurite=3.38.0
 
 if [ "$(cat "$tools/minio/installed" 2>/dev/null)" != "$minio" ]; then
   conda=$(command -v micromamba || command -v mamba || command -v conda) ||

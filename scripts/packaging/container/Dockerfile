@@ -2,7 +2,7 @@
 # Add --target drop-in or --target drop-in-bitnami for an image that replaces Kafka's (docs/start/CONTAINERS.md).
 # Add --build-context binary=DIR to take the program DIR/corelog instead of compiling it. With Podman, add --format docker.
 # A release has an image of each stage that names a USER (../images.sh).
-ARG BUILD_IMAGE=docker.io/library/rust:1-bookworm
+ARG BUILD_IMAGE=docker.io/library/rust:1.100-bookworm
 ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
 
 FROM ${BUILD_IMAGE} AS build

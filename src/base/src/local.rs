@@ -90,7 +90,7 @@ impl<T> Future for Receiver<T> {
 pub struct Event {
     generation: Cell<u64>,
     /// Most events have one listener, which then takes no allocation.
-    waiting: RefCell<SmallVec<[Waker; 1]>>,
+    waiting: RefCell<SmallVec<Waker, 1>>,
 }
 
 impl Event {

@@ -40,7 +40,7 @@ impl RateLimiter {
     #[inline]
     pub fn charge(&self, units: u64, rate: Rate, now: Instant) {
         let charged = |paid_at| Some(rate.paid_at_after(Instant(paid_at), units, now).0);
-        let _ = self.paid_at.fetch_update(Relaxed, Relaxed, charged);
+        let _ = self.paid_at.try_update(Relaxed, Relaxed, charged);
     }
 
     /// Records `units` only if they are paid by `deadline`.
@@ -50,7 +50,7 @@ impl RateLimiter {
     pub fn try_charge(&self, units: u64, rate: Rate, deadline: Instant, now: Instant) -> Result<(), Duration> {
         let after = |paid_at| rate.paid_at_after(Instant(paid_at), units, now);
         let charged = |paid_at| Some(after(paid_at).0).filter(|paid_at| *paid_at <= deadline.0);
-        self.paid_at.fetch_update(Relaxed, Relaxed, charged).map(drop).map_err(|paid_at| after(paid_at).since(deadline))
+        self.paid_at.try_update(Relaxed, Relaxed, charged).map(drop).map_err(|paid_at| after(paid_at).since(deadline))
     }
 
     /// How long it takes until all usage is paid.
@@ -68,7 +68,7 @@ impl RateLimiter {
     /// Multiplies the debt by `factor`, for a change of the rate. Credit stays as it is.
     pub fn scale_debt(&self, factor: f64, now: Instant) {
         let scaled = |paid_at: u64| Some(now.0.saturating_add((paid_at.checked_sub(now.0)? as f64 * factor) as u64));
-        let _ = self.paid_at.fetch_update(Relaxed, Relaxed, scaled);
+        let _ = self.paid_at.try_update(Relaxed, Relaxed, scaled);
     }
 }
 

@@ -188,7 +188,7 @@ impl MemoryAccount {
     fn reserve(&self, budget: &Arc<RequestBudget>, held: usize, ceiling: usize) -> bool {
         let more = (held - FREE_BYTES - self.reserved.get()).div_ceil(STEP_BYTES).saturating_mul(STEP_BYTES);
         let add = |used: usize| used.checked_add(more).filter(|used| *used <= ceiling);
-        let taken = budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
+        let taken = budget.used.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
         if taken {
             self.budget.get_or_init(|| budget.clone());
             self.reserved.set(self.reserved.get() + more);
@@ -215,7 +215,7 @@ impl Drop for MemoryAccount {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     const MIB: usize = 1 << 20;
 

@@ -301,7 +301,8 @@ impl Budget {
 
     /// A charge of `bytes` if they fit. A refusal is counted.
     pub fn try_charge(&self, bytes: usize) -> Option<Charge> {
-        let charge = Some(self.charge(bytes)).filter(|_| self.used() <= self.limit());
+        let charge = self.charge(bytes);
+        let charge = (self.used() <= self.limit()).then_some(charge);
         if charge.is_none() {
             self.add_refusal();
         }

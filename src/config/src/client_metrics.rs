@@ -156,9 +156,7 @@ mod tests {
         let read = read(&[("match", "client_id=a.*, client_source_port=9+"), ("metrics", "a,a, b")]).unwrap();
         assert_eq!((&read.metrics[..], read.interval_ms), (&["a".to_owned(), "b".to_owned()][..], 300_000));
         let wants = |id: &'static str, port: &'static str| {
-            read.wants(
-                |name| if name == "client_id" { Some(id) } else { Some(port).filter(|_| name.ends_with("port")) },
-            )
+            read.wants(|name| if name == "client_id" { Some(id) } else { name.ends_with("port").then_some(port) })
         };
         assert!(wants("abc", "99"));
         assert!(!wants("xabc", "99") && !wants("abc", "98"));

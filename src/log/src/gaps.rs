@@ -318,10 +318,15 @@ impl GapHistory {
             may_differ: may_differ != 0,
             has_doubtful_aborts: may_differ == 2,
             held_bytes: held.try_into().ok()?,
-            segments: segments.chunks_exact(2).map(|pair| (Offset(pair[0]), pair[1].try_into().ok())).collect(),
+            segments: segments
+                .as_chunks::<2>()
+                .0
+                .iter()
+                .map(|pair| (Offset(pair[0]), pair[1].try_into().ok()))
+                .collect(),
             unconfirmed_from: (unconfirmed >= 0).then_some(Offset(unconfirmed)),
             unaccepted_loss_before: Offset(loss),
-            lost: lost.chunks_exact(2).map(|pair| Offset(pair[0])..Offset(pair[1])).collect(),
+            lost: lost.as_chunks::<2>().0.iter().map(|pair| Offset(pair[0])..Offset(pair[1])).collect(),
         })
     }
 

@@ -180,7 +180,7 @@ impl Message {
         let mut reader = Reader(&self.properties);
         let properties: Vec<_> =
             std::iter::from_fn(|| property::read(&mut reader).ok()).filter_map(header_of).collect();
-        let mut headers: SmallVec<[_; 6]> = own.into_iter().filter(|(_, value)| value.is_some()).collect();
+        let mut headers: SmallVec<_, 6> = own.into_iter().filter(|(_, value)| value.is_some()).collect();
         headers.extend(properties.iter().map(|(name, value)| (&**name, Some(*value))));
         write(&headers)
     }

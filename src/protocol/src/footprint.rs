@@ -93,7 +93,7 @@ mod tests {
     use crate::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
     use crate::messages::{OffsetCommitRequest, request_codec};
     use crate::{ApiKey, decode_request, encode_to_bytes};
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     fn commit(version: i16) -> Bytes {
         let partition = OffsetCommitRequestPartition { committed_metadata: Some("é".into()), ..Default::default() };

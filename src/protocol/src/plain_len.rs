@@ -26,7 +26,7 @@ mod tests {
     use crate::messages::produce_request::PartitionProduceData;
     use crate::messages::{FetchRequest, ProduceRequest};
     use crate::{Decoder, Element, Message};
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     fn compare<M: Message, T: Element>(random: &mut StdRng) {
         for version in M::VERSIONS {

@@ -68,7 +68,7 @@ impl Read for Lz4Reader<'_> {
 mod tests {
     use super::*;
     use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
     use std::io::Write;
 
     fn read_all(mut reader: impl Read) -> Option<Vec<u8>> {

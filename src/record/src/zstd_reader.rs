@@ -61,7 +61,7 @@ impl Drop for ZstdReader<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     use std::io::Write;
 
     fn decompress(body: &[u8]) -> Option<Vec<u8>> {

@@ -10,7 +10,7 @@ use crate::{Change, Config, Image, Mode, Options, Query, VersionNumber};
 use corelog_base::{Offset, TimestampMs};
 use corelog_record::BatchBuilder;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

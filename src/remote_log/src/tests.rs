@@ -6,7 +6,7 @@ use corelog_base::{BrokerId, LeaderEpoch, Offset, TimestampMs, TopicIdPartition,
 use corelog_log::format::epochs::Epochs;
 use corelog_record::BatchBuilder;
 use corelog_remote_storage::{RemoteSegment, SegmentMetadata};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const ID: TopicIdPartition = TopicIdPartition { topic_id: Uuid([7; 16]), partition: 0 };
 const SOURCE: TopicIdPartition = TopicIdPartition { topic_id: Uuid([9; 16]), partition: 0 };

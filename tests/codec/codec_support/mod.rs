@@ -11,7 +11,7 @@ use corelog::base::varint::put_u32;
 use corelog::protocol::CatalogEntry;
 use corelog::protocol::messages::{CATALOG, extended};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use schema::{Field, Message};
 
 /// All messages of the schema, with the fields that Kafka has.

@@ -68,7 +68,7 @@ pub fn coordinators(input: &[u8]) -> bool {
 
 fn replay<M: Machine>(config: &M::Config, parts: &[Bytes]) -> bool {
     let (mut machine, now) = (M::new(config), Now { mono: Instant(1 << 60), wall: TimestampMs(1_700_000_000_000) });
-    (0..).zip(parts.chunks_exact(2)).all(|(offset, record)| {
+    (0..).zip(parts.as_chunks::<2>().0).all(|(offset, record)| {
         let value = Some(&record[1]).filter(|value| !value.is_empty());
         let entry = Entry::Record {
             offset: Offset(offset),

@@ -13,7 +13,7 @@ use corelog::protocol::messages::offset_commit_request::{OffsetCommitRequestPart
 use corelog::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use corelog::protocol::messages::*;
 use corelog::record::builder::BatchBuilder;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use std::collections::VecDeque;
 
@@ -207,7 +207,7 @@ fn each_request_sees_what_those_before_it_in_the_pipeline_did() {
     let mut wire = broker.connect();
     wire.create_topic_of(TOPIC, PARTITIONS as i32);
     let mut model = Model { starts: [0; PARTITIONS], ends: [0; PARTITIONS], committed: [[-1; PARTITIONS]; GROUPS] };
-    for group in 0..GROUPS {
+    for (group, committed) in model.committed.iter_mut().enumerate() {
         // Creates `__consumer_offsets`.
         let group_id = format!("pipelined-{group}");
         let find = FindCoordinatorRequest { key: group_id.as_str().into(), ..Default::default() };
@@ -217,7 +217,7 @@ fn each_request_sees_what_those_before_it_in_the_pipeline_did() {
             answer.topics[0].partitions[0].error_code
         };
         assert_eq!(asked(ready), 0);
-        model.committed[group][0] = 0;
+        committed[0] = 0;
     }
     for pipeline in 0..PIPELINES {
         // Connections come to both cores.

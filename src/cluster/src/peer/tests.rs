@@ -8,7 +8,7 @@ use corelog_protocol::messages::{ApiVersionsResponse, EnvelopeRequest, EnvelopeR
 use corelog_protocol::{ApiKey, Message, encode_to_bytes};
 use corelog_ring::net::{self, Listener, ListenerOptions, Stream};
 use corelog_ring::runtime::{Task, block_on_test};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;

@@ -2,7 +2,7 @@ use super::*;
 use corelog_base::{BrokerId, Instant, LeaderEpoch, Offset, PartitionEpoch, TopicIdPartition, Uuid};
 use corelog_metadata::PartitionRegistration;
 use corelog_protocol::messages::PartitionRecord;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

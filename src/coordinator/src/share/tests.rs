@@ -284,7 +284,7 @@ fn what_was_decided_on_a_failed_append_is_refused_and_later_writes_count_as_the_
 
 #[test]
 fn whatever_the_log_fails_memory_says_what_it_says() {
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     for seed in 0..200 {
         let mut rng = rand::rngs::StdRng::seed_from_u64(seed);
         let mut h = Harness::new();

@@ -90,7 +90,7 @@ pub fn closing(mut response: Response) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     #[test]
     fn gzip_is_accepted_by_name_and_weight() {

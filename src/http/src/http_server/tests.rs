@@ -6,7 +6,7 @@ use corelog_ring::net::{self, ListenerOptions};
 use corelog_ring::sim::{self, Machine};
 use futures_lite::future::or;
 use http::StatusCode;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::cell::Cell;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -273,7 +273,7 @@ fn parameter(query: &str, name: &str) -> Result<Option<String>> {
 mod tests {
     use super::*;
     use rand::seq::IndexedRandom;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     #[test]
     fn a_path_is_split_before_it_is_decoded_and_its_prefix_names_the_context() {

@@ -75,7 +75,7 @@ impl Log {
         if self.is_offline() {
             return Err(AppendError::Offline);
         }
-        let (mut incoming, mut len, mut expected) = (SmallVec::<[_; 1]>::new(), 0, self.end_offset());
+        let (mut incoming, mut len, mut expected) = (SmallVec::<_, 1>::new(), 0, self.end_offset());
         while let Some((meta, view)) = parse(&records[len..])? {
             if meta.base < expected && incoming.is_empty() {
                 return Err(AppendError::UnexpectedOffset { first: meta.base, expected });

@@ -308,7 +308,7 @@ impl WriteJob {
     /// Performs the job if that takes one write on the core. Where this returns false, call [`Self::run`].
     pub fn try_run(&mut self) -> bool {
         let (Some(file), None) = (&self.file, &self.prelude) else { return false };
-        let mut parts: SmallVec<[IoSlice<'_>; 8]> = SmallVec::with_capacity(2 * self.batches.len());
+        let mut parts: SmallVec<IoSlice<'_>, 8> = SmallVec::with_capacity(2 * self.batches.len());
         for batch in self.batches() {
             parts.push(IoSlice::new(batch.head.as_slice()));
             parts.push(IoSlice::new(&batch.rest));

@@ -60,7 +60,8 @@ pub fn decode(bytes: &[u8], base: Offset) -> Option<Vec<AbortedTxn>> {
     if bytes.len() % ENTRY_LEN != 0 {
         return None;
     }
-    let transactions: Vec<_> = bytes.chunks_exact(ENTRY_LEN).map(AbortedTxn::parse).collect::<Option<_>>()?;
+    let transactions: Vec<_> =
+        bytes.as_chunks::<ENTRY_LEN>().0.iter().map(|entry| AbortedTxn::parse(entry)).collect::<Option<_>>()?;
     let ascending = transactions.windows(2).all(|two| two[0].last < two[1].last);
     let inside = transactions.first().is_none_or(|txn| txn.last >= base);
     (ascending && inside).then_some(transactions)

@@ -13,7 +13,7 @@ use corelog_base::{Offset, TopicPartition, Uuid};
 use corelog_config::meta_properties::MetaProperties;
 use corelog_ring::fault::{self, Op};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

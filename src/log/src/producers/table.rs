@@ -81,7 +81,7 @@ impl<T> ProducerTable<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     #[test]
     fn it_behaves_like_a_tree_and_keeps_one_entry_outside_it() {

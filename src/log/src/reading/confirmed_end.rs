@@ -36,7 +36,7 @@ impl EndCheck {
         let file = File::open(&FileKind::Log.path(&self.dir, self.base), OpenMode::Read)?;
         let position = self.position_before_last_batch().ok().filter(|it| *it < self.size).unwrap_or(0);
         let mut scanner = Scanner::new(file, position, self.size, false);
-        let (mut next, mut gap) = (Some(self.base).filter(|_| position == 0), 0);
+        let (mut next, mut gap) = ((position == 0).then_some(self.base), 0);
         while let Some(batch) = scanner.next()? {
             let batch = batch.map_err(io::Error::other)?;
             // The old message formats name only their last offset.

@@ -49,7 +49,8 @@ fn last_positions(index: &Path) -> io::Result<Vec<u64>> {
     let (file, mut bytes) = (File::open(index, OpenMode::Read)?, [0; HEADERS_MAX * OffsetEntry::SIZE]);
     let from = file.len()?.saturating_sub(bytes.len() as u64);
     let read = file.read_at(&mut bytes, from)?;
-    let positions = bytes[..read].chunks_exact(OffsetEntry::SIZE).filter_map(|entry| entry.last_chunk::<4>());
+    let positions =
+        bytes[..read].as_chunks::<{ OffsetEntry::SIZE }>().0.iter().filter_map(|entry| entry.last_chunk::<4>());
     Ok(positions.map(|position| u64::from(u32::from_be_bytes(*position))).collect())
 }
 

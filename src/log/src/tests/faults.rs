@@ -9,7 +9,7 @@ use crate::{AppendOrigin, LogConfig};
 use corelog_base::{LeaderEpoch, Offset, TimestampMs};
 use corelog_record::{BatchBuilder, batches};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -3,7 +3,7 @@
 use crate::gaps::{Compaction, Fetch, Fill, GAPS_FILE, GapHistory};
 use corelog_base::Offset;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 fn compaction(finished: i64, removed: i64) -> Compaction {
     Compaction {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use corelog_base::{LeaderEpoch, Offset, TimestampMs};
 use corelog_record::batches;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::path::Path;
 
 #[derive(Clone, Debug)]

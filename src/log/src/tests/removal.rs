@@ -18,7 +18,7 @@ use corelog_base::{LeaderEpoch, Offset, TopicPartition, Uuid};
 use corelog_record::BatchHeader;
 use corelog_record::header::MAGIC_AT;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;
 use std::fs;
 use std::ops::Range;

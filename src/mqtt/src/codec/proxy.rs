@@ -67,7 +67,7 @@ fn parse_binary(bytes: &[u8]) -> Result<Option<Header>, ProtocolError> {
 mod tests {
     use super::*;
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     #[test]
     fn a_header_is_found_only_when_it_is_whole_and_damage_causes_no_panic() {

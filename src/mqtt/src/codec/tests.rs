@@ -4,7 +4,7 @@ use super::encode::{self, ConnAck, PublishHead};
 use super::*;
 use mqtt_protocol_core::mqtt::packet::{self as other, Property, v3_1_1, v5_0};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const ROUNDS: usize = 300;
 

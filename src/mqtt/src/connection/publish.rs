@@ -338,7 +338,7 @@ async fn search(
         && let Some(chunk) = log::read(context, from).await?
     {
         let visit = |_, appender, record: Record<'_>| {
-            let sequence = Some(&record).filter(|_| appender == producer).and_then(|it| header(it, SEQUENCE));
+            let sequence = if appender == producer { header(&record, SEQUENCE) } else { None };
             if let Some(sequence) = sequence.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok()) {
                 missing.remove(&sequence);
             }

@@ -53,7 +53,7 @@ pub(super) struct Followed {
 pub struct Interest {
     context: Rc<Context>,
     pub(super) filter: Arc<str>,
-    pub(super) topics: SmallVec<[Rc<Followed>; 1]>,
+    pub(super) topics: SmallVec<Rc<Followed>, 1>,
 }
 
 /// Records of one partition for one core.

@@ -50,7 +50,7 @@ struct Filter {
     /// The first generation that has it.
     generation: u64,
     /// With the number of subscriptions on each.
-    cores: SmallVec<[(u32, u32); 2]>,
+    cores: SmallVec<(u32, u32), 2>,
     sessions: u32,
     /// Of the only session, if there has been no other.
     progress: Weak<Progress>,
@@ -116,7 +116,7 @@ impl Index {
     pub fn remove(&mut self, text: &str, owner: &Owner) {
         let Some(mut filter) = self.trie.get(text).map(RefCell::borrow_mut) else { return };
         match owner {
-            Owner::Core(core) => filter.cores.retain(|(it, count)| {
+            Owner::Core(core) => filter.cores.retain_mut(|(it, count)| {
                 *count -= u32::from(*it as usize == *core);
                 *count > 0
             }),
@@ -262,7 +262,7 @@ mod tests {
     use super::*;
     use corelog_base::Uuid;
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     const PARTITION: TopicIdPartition = TopicIdPartition { topic_id: Uuid::ONE, partition: 0 };
 

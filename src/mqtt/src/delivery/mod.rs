@@ -54,7 +54,7 @@ pub struct Delivery {
     pub position: Position,
     pub qos: Qos,
     pub retain: bool,
-    pub subscription_ids: SmallVec<[u32; 2]>,
+    pub subscription_ids: SmallVec<u32, 2>,
     pub origin: Origin,
 }
 

@@ -3,7 +3,7 @@ use crate::test_support::{PACKED, entry, packed, wrapper};
 use crate::{BatchBuilder, ControlType};
 use corelog_base::{ProducerEpoch, TimestampMs};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 fn plain(offset: i64, count: usize) -> Vec<u8> {
     let mut batch = BatchBuilder::new(Offset(offset));

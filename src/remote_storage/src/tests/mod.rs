@@ -14,7 +14,7 @@ use corelog_record::BatchBuilder;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::runtime::block_on_test;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 
 fn seeded() -> StdRng {

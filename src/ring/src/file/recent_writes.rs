@@ -127,7 +127,7 @@ impl FileTail {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     fn read(tail: &FileTail, position: usize, len: usize) -> Option<Vec<u8>> {
         let mut buffer = Buffer::with_capacity(len);

@@ -37,7 +37,7 @@ fn waits_before_write(now: Instant) -> i64 {
     known.map_or_else(limits::thread_waits, |(_, waits)| waits)
 }
 
-fn io_slices(parts: &[Bytes]) -> SmallVec<[IoSlice<'_>; 8]> {
+fn io_slices(parts: &[Bytes]) -> SmallVec<IoSlice<'_>, 8> {
     parts.iter().map(|part| IoSlice::new(part)).collect()
 }
 

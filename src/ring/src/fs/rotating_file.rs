@@ -21,9 +21,9 @@ impl RotatingFile {
     /// Creates the file with mode 0600 if it is missing, ends a line that a crash tore, and deletes surplus files.
     pub fn prepare(&self) -> io::Result<()> {
         let (mut file, len) = self.open()?;
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         file.read_at(&mut last, len.saturating_sub(1))?;
-        if last != [b'\n'] {
+        if last != *b"\n" {
             file.write_all(b"\n")?;
         }
         let mut surplus = self.files_max.max(1);

@@ -85,7 +85,7 @@ impl Signals {
         }
         // SAFETY: as above.
         let before = unsafe { signal::sigaction(signal::Signal::SIGHUP, &action)? };
-        if before.handler() == SigHandler::SigIgn {
+        if matches!(before.handler(), SigHandler::SigIgn) {
             // SAFETY: no handler.
             unsafe { signal::sigaction(signal::Signal::SIGHUP, &before)? };
         }

@@ -1,7 +1,7 @@
 use super::*;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 fn value_of(written: &str) -> Option<String> {
     LoginModule::parse(&format!("M required k={written};")).ok()?.option("k").map(str::to_owned)

@@ -5,7 +5,7 @@ use super::bucket::DEBT_MAX;
 use super::registry::{BUCKETS_MAX, EXPIRY, NAME_BYTES_MAX, OVERFLOW_BUCKETS_MAX};
 use super::*;
 use corelog_base::Instant;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::sync::Arc;
 use std::time::Duration;
 

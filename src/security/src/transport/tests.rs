@@ -14,7 +14,7 @@ use corelog_ring::file::{File, OpenMode};
 use corelog_ring::net::{KernelTls, Listener, ListenerOptions, connect, reserve};
 use corelog_ring::runtime::{self, block_on_test, on_each_backend};
 use futures_lite::future;
-use rand::{Rng, RngCore, SeedableRng, rngs::StdRng};
+use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 use rustls::crypto::{CryptoProvider, aws_lc_rs as stock};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedCipherSuite};
 use std::io::{self, Read, Write};

@@ -163,7 +163,7 @@ mod tests {
     use corelog_ring::file::{File, OpenMode};
     use corelog_ring::net::{Listener, ListenerOptions, reserve};
     use corelog_ring::runtime::{block_on_test, on_each_backend};
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     const FILE: &[u8] = b"<file>";
 

@@ -30,7 +30,7 @@ impl Slots {
     /// A place, where one is free.
     pub fn take(self: &Arc<Self>) -> Option<Slot> {
         let one_more = |taken: usize| (taken < self.max).then_some(taken + 1);
-        self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
+        self.taken.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
         Some(Slot(self.clone()))
     }
 }

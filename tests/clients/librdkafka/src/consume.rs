@@ -61,7 +61,8 @@ impl Consume {
         }
         if self.digest {
             for (partition, (count, sha)) in digests {
-                writeln!(out, "{partition} {count} {:x}", sha.finalize())?;
+                let digest: String = sha.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+                writeln!(out, "{partition} {count} {digest}")?;
             }
         }
         Ok(out.flush()?)

@@ -17,7 +17,7 @@ __attribute__((constructor)) static void map_seconds(void) {
   const char *path = getenv("CLOCK_AHEAD");
   int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
   if (file < 0) return;
-  void *mapped = mmap(NULL, sizeof *seconds_ahead, PROT_READ, MAP_SHARED, file, 0);
+  void *mapped = mmap(nullptr, sizeof *seconds_ahead, PROT_READ, MAP_SHARED, file, 0);
   if (mapped != MAP_FAILED) seconds_ahead = mapped;
   close(file);
 }

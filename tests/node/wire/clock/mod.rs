@@ -34,7 +34,7 @@ impl Clocked {
         let [source, library, seconds] = ["ahead.c", "ahead.so", "seconds"].map(|name| directory.path().join(name));
         std::fs::write(&source, include_str!("ahead.c")).expect("the source is written");
         let mut compile = Command::new("cc");
-        compile.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(&source).arg("-ldl");
+        compile.args(["-std=c23", "-shared", "-fPIC", "-o"]).arg(&library).arg(&source).arg("-ldl");
         assert!(compile.status().expect("a C compiler, as for linking Rust").success());
         let file = File::create(&seconds).expect("the file of the clock");
         file.write_all_at(&seconds_ahead.to_ne_bytes(), 0).expect("the clock is set");

@@ -95,7 +95,7 @@ fn consume(
         if let Ok(Amount { records: records @ 1.., .. }) = polled {
             deadline = clock::mono().plus(common.timeout());
             // The closure never refuses the update.
-            let _ = remaining.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(it.saturating_sub(records)));
+            let _ = remaining.try_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(it.saturating_sub(records)));
         }
         let has_failed = polled.is_err();
         if sender.send((index, polled)).is_err() || has_failed {

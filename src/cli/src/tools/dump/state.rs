@@ -45,8 +45,8 @@ const ABORTED_LEN: usize = 34;
 /// Prints a transaction index.
 pub fn dump_aborted(path: &Path, out: &mut Lines<'_>) -> Result<(), DumpError> {
     let bytes = fs::read(path).map_err(FileError::of(path))?;
-    let chunks = bytes.chunks_exact(ABORTED_LEN);
-    let left = chunks.remainder().len();
+    let (chunks, rest) = bytes.as_chunks::<ABORTED_LEN>();
+    let left = rest.len();
     for chunk in chunks {
         let i64_at = |at: usize| chunk.get(at..at + 8).and_then(|b| b.try_into().ok()).map_or(0, i64::from_be_bytes);
         let version = chunk.get(..2).and_then(|b| b.try_into().ok()).map_or(0, i16::from_be_bytes);

@@ -1,7 +1,7 @@
 use super::plan::Plan;
 use super::*;
 use clap::{Args, Command, FromArgMatches};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 fn input(line: &str) -> SizeArguments {
     let command = SizeArguments::augment_args(Command::new("size")).no_binary_name(true).args_override_self(true);

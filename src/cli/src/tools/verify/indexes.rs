@@ -171,8 +171,8 @@ impl Aborted {
             return Ok(());
         }
         let bytes = fs::read(&path).map_err(FileError::of(&path))?;
-        let chunks = bytes.chunks_exact(ABORTED_LEN);
-        if !chunks.remainder().is_empty() {
+        let (chunks, rest) = bytes.as_chunks::<ABORTED_LEN>();
+        if !rest.is_empty() {
             report.finding(
                 &path,
                 format_args!("its size of {} bytes is not a multiple of the entry size {ABORTED_LEN}", bytes.len()),

@@ -288,7 +288,7 @@ mod tests {
     use super::*;
     use rand::rngs::StdRng;
     use rand::seq::SliceRandom;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     /// Broker `n` is in the rack that the `n`th letter names.
     fn placement(racks: &str, existing: &Assignment) -> Placement {

@@ -315,7 +315,7 @@ fn what_was_decided_on_a_failed_append_is_refused_and_not_told() {
 
 #[test]
 fn whatever_the_log_fails_memory_says_what_it_says() {
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     for seed in 0..150 {
         let mut rng = rand::rngs::StdRng::seed_from_u64(seed);
         let mut h = Harness::new(4);

@@ -4,7 +4,7 @@ use super::assignor::{Candidate, assign};
 use super::configure::ConfiguredSubtopology;
 use super::tasks::{Tasks, build::sets};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 

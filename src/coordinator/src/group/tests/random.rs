@@ -6,7 +6,7 @@ use corelog_base::ErrorCode;
 use corelog_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// One run: what clients know of ids and generations is a mixture of right, old and wrong.
 struct Run {

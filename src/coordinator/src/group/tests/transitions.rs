@@ -205,7 +205,7 @@ fn leave_error(w: &mut World, members: &[(&str, Option<&str>)]) -> i16 {
 
 fn commit_error(w: &mut World, id: &str, generation: i32) -> i16 {
     let token = w.commit(id, generation, 5);
-    w.committed(token).map_or(WAITS, |error| error)
+    w.committed(token).unwrap_or(WAITS)
 }
 
 #[test]

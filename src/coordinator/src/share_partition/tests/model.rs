@@ -8,7 +8,7 @@ use crate::share_partition::{
 };
 use corelog_base::{Instant, Offset};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;

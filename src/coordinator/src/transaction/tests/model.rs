@@ -7,7 +7,7 @@ use crate::transaction::{AddKind, Answer, Init, Request};
 use corelog_base::{ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
 use corelog_log::{AppendError, Guard, Verification};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 const IDS: [&str; 3] = ["a", "b", "c"];
@@ -147,9 +147,8 @@ impl Model {
     }
 
     fn markers_are_tried(&mut self) {
-        let mut rng = self.rng.clone();
+        let mut rng = self.rng.fork();
         self.write_markers(|_| rng.random_ratio(4, 5));
-        self.rng = rng;
     }
 
     fn write_markers(&mut self, mut reachable: impl FnMut(&TopicPartition) -> bool) {

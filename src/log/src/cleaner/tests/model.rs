@@ -7,7 +7,7 @@ use corelog_base::{LeaderEpoch, Now, Offset, ProducerEpoch, ProducerId, Timestam
 use corelog_record::control::EndTxnMarker;
 use corelog_record::{BatchBuilder, BatchView, Compression, rewrite};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 

@@ -12,7 +12,7 @@ use corelog_metadata::image::Provenance;
 use corelog_metadata::loader::Loader;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

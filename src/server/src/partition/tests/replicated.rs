@@ -10,7 +10,7 @@ use corelog_log::test_support::idempotent;
 use corelog_log::{AppendOrigin, EpochEnd, Truncation};
 use corelog_protocol::messages::PartitionChangeRecord;
 use corelog_record::control::EndTxnMarker;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::time::Duration;
 
 fn elect(partition: &Partition, leader: i32, leader_epoch: i32) {

@@ -22,12 +22,12 @@ pub struct MoveLimits {
 impl MoveLimits {
     /// Takes a place for a move, if fewer than `most` run.
     pub fn begin(&self, most: usize) -> bool {
-        self.running.fetch_update(Relaxed, Relaxed, |running| (running < most).then(|| running + 1)).is_ok()
+        self.running.try_update(Relaxed, Relaxed, |running| (running < most).then(|| running + 1)).is_ok()
     }
 
     /// Gives the place back.
     pub fn end(&self) {
-        let _ = self.running.fetch_update(Relaxed, Relaxed, |running| running.checked_sub(1));
+        let _ = self.running.try_update(Relaxed, Relaxed, |running| running.checked_sub(1));
     }
 
     /// How much a move may copy at once, so that pauses stay short; 0: nothing for now.

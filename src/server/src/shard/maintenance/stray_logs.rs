@@ -384,7 +384,7 @@ async fn evidence(
     }
     let now = healthy_log(shard, id, evidence.compared?.shared_end()).await.filter(|it| it.is_in_sync)?;
     evidence.replica =
-        Some(Some(now.replica).filter(|_| (now.generation, &now.files.dir) == (log.generation, &log.files.dir))?);
+        Some(((now.generation, &now.files.dir) == (log.generation, &log.files.dir)).then_some(now.replica)?);
     let missing = evidence.compared.filter(Compared::has_missing_records);
     if missing.is_some() && compared.is_none() {
         tracing::error!(

@@ -86,7 +86,7 @@ impl TopicMove {
         let choose = |(partition, traffic)| {
             let (core, part) = open.iter_mut().max_by(|a, b| a.1.total_cmp(&b.1))?;
             *part -= weight(traffic) / total;
-            Some((partition, *core)).filter(|_| *core != self.from)
+            (*core != self.from).then_some((partition, *core))
         };
         partitions.into_iter().filter_map(choose).collect()
     }

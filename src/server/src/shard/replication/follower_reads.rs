@@ -183,7 +183,7 @@ impl Entries {
         let follower_reads = shard.live().replication.selector == ReplicaSelector::RackAware;
         let may_defer = !follower_reads && !round.sends_high_watermarks;
         let room = self.pending.len().min(PREFETCHED_MAX);
-        let (mut left, mut served) = (round.max_bytes, SmallVec::<[usize; 16]>::new());
+        let (mut left, mut served) = (round.max_bytes, SmallVec::<usize, 16>::new());
         let pending = std::mem::replace(&mut self.pending, Vec::with_capacity(room));
         for (step, slot) in pending.iter().copied().enumerate() {
             if step % PREFETCHED_MAX == 0 && pending.len() > step + 1 {

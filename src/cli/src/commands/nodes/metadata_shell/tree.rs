@@ -72,7 +72,7 @@ fn glob(pattern: &str) -> Option<Regex> {
 mod tests {
     use super::*;
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     #[test]
     fn any_name_is_found_as_written_and_only_it_when_escaped() {

@@ -5,7 +5,7 @@ use corelog_metadata::loader::Loader;
 use corelog_protocol::messages::FeatureLevelRecord;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const LIFETIME_MS: i64 = 1000;
 const RENEW_MS: i64 = 300;
@@ -65,7 +65,7 @@ fn no_sequence_of_changes_revives_a_token_or_takes_it_past_its_lifetime() {
             assert_eq!(answer.is_ok(), may, "seed {seed}: {name} {change:?} at {now}");
             if let Ok(new) = answer {
                 assert!(removes || (new <= token.max_timestamp && (!renews || new <= now + RENEW_MS)), "seed {seed}");
-                expiry = Some(new).filter(|_| !removes);
+                expiry = (!removes).then_some(new);
             }
             if rng.random_bool(0.1) {
                 tokens.apply(sweep(tokens.loader.image(), TimestampMs(now)));

@@ -148,7 +148,7 @@ fn uniform_balances_different_subscriptions() {
 /// Random groups change step by step; each assignment grows out of the one before.
 #[test]
 fn random_groups_are_covered_evenly() {
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     for seed in 0..200u64 {
         let mut rng = rand::rngs::StdRng::seed_from_u64(seed);
         let topics: BTreeMap<Uuid, i32> =

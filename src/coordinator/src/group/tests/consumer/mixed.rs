@@ -9,7 +9,7 @@ use corelog_protocol::messages::consumer_group_describe_response::DescribedGroup
 use corelog_protocol::messages::{ConsumerGroupHeartbeatResponse, HeartbeatRequest, JoinGroupRequest};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeSet;
 
 const RUNS: u64 = 150;

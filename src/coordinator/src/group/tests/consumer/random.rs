@@ -9,7 +9,7 @@ use crate::group::tests::harness::World;
 use corelog_base::Uuid;
 use corelog_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{HashMap, HashSet};
 
 const RUNS: u64 = 60;

@@ -9,7 +9,7 @@ use crate::group::tests::consumer::{removed, topic};
 use crate::group::tests::harness::World;
 use corelog_protocol::messages::extended::StreamsGroupHeartbeatRequest;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::{HashMap, HashSet};
 
 const RUNS: u64 = 60;

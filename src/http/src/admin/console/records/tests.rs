@@ -12,7 +12,7 @@ use corelog_cluster::peer::leader::Fetched;
 use corelog_record::control::EndTxnMarker;
 use corelog_record::{BatchBuilder, BatchView};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 fn seeded() -> StdRng {
     let seed = corelog_base::test_support::seed();
