@@ -4,6 +4,12 @@ import asyncio
 import itertools
 import sys
 
+import six
+
+# kafka-python 2.0 carries a `six` that Python 3.12 and later cannot import.
+sys.modules["kafka.vendor.six"] = six
+sys.modules["kafka.vendor.six.moves"] = six.moves
+
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 
