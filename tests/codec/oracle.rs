@@ -129,5 +129,5 @@ fn ours_and_the_oracle_read_and_write_the_same_bytes() {
     wrong.truncate(8);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     // Neither number may change unnoticed: a release adds to the first or the second.
-    assert_eq!((compared, lacking.len()), (597, 204));
+    assert_eq!((compared, lacking.len()), (625, 176));
 }

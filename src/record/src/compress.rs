@@ -54,6 +54,8 @@ pub fn compress(compression: Compression, level: Option<i32>, body: &[u8], out: 
             let info = FrameInfo::new().block_mode(BlockMode::Independent).block_size(BlockSize::Max64KB);
             let mut writer = FrameEncoder::with_frame_info(info, out);
             writer.write_all(body)?;
+            // Otherwise a single block gets a header with the content size, which Kafka does not write.
+            writer.flush()?;
             writer.finish().map_err(io::Error::other)?;
         }
         Compression::Zstd => {
@@ -89,6 +91,15 @@ mod tests {
         let high: Vec<usize> = [1, 3, 12].map(|level| packed(Some(level)).len()).to_vec();
         assert!(high[0] < fast.len() && high[2] < high[1], "{} {high:?}", fast.len());
         assert_eq!(packed(Some(17)), packed(Some(12)), "the highest there is");
+    }
+
+    #[test]
+    fn a_short_lz4_frame_has_the_header_that_kafka_writes() {
+        for (body, level) in [(&b""[..], None), (b"short", None), (b"short", Some(3))] {
+            let mut frame = Vec::new();
+            compress(Compression::Lz4, level, body, &mut frame).unwrap();
+            assert_eq!(frame[..7], [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82], "{body:?} {level:?}");
+        }
     }
 
     #[test]

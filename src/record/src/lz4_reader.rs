@@ -86,6 +86,7 @@ mod tests {
             let mut encoder =
                 FrameEncoder::with_frame_info(FrameInfo::new().block_size(BlockSize::Max64KB), Vec::new());
             encoder.write_all(&content).unwrap();
+            encoder.flush().unwrap();
             let mut frame = encoder.finish().unwrap();
             assert!(read_all(Lz4Reader::new(&frame).unwrap()) == Some(content));
             assert_eq!(read_all(Lz4Reader::new(&frame[..frame.len() - 1]).unwrap()), None);

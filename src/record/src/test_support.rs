@@ -28,6 +28,7 @@ pub fn pack(compression: Compression, body: &[u8]) -> Vec<u8> {
         Compression::Lz4 => {
             let mut w = lz4_flex::frame::FrameEncoder::new(Vec::new());
             w.write_all(body).unwrap();
+            w.flush().unwrap();
             w.finish().unwrap()
         }
         Compression::Zstd => zstd::stream::encode_all(body, 3).unwrap(),

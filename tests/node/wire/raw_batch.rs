@@ -156,6 +156,7 @@ pub fn pack(codec: Compression, body: &[u8]) -> Vec<u8> {
             let info = lz4_flex::frame::FrameInfo::new().block_size(lz4_flex::frame::BlockSize::Max64KB);
             let mut writer = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
             writer.write_all(body).expect("lz4");
+            writer.flush().expect("lz4"); // as Kafka's clients, without a content size
             writer.finish().expect("lz4")
         }
         Compression::Zstd => zstd::stream::encode_all(body, 3).expect("zstd"),
