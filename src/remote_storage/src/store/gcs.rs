@@ -27,6 +27,8 @@ pub(super) fn connect(config: &StoreConfig, gcs: &GcsConfig, explainer: Arc<Expl
     let endpoint = config.endpoint.as_ref().map(|text| parse_endpoint(text, &config.names.endpoint)).transpose()?;
     let mut builder = builder
         .with_bucket_name(&config.bucket)
+        // Batches need the JSON API, which an endpoint or a proxy may lack. All other requests use the XML API.
+        .with_disable_bulk_delete(true)
         .with_retry(retries())
         .with_http_connector(Connector::new(config, Checksums::Google))
         .with_client_options(http_options(config, endpoint.as_ref()));
