@@ -108,6 +108,21 @@ def test_two_lost_voters_get_the_metadata_from_the_third(namespace, release):
 
 
 @pytest.mark.long
+def test_the_cluster_goes_on_with_one_voter_emptied_and_another_down(namespace, release):
+    release.set({"brokers.count": 3, "dnsDelaySeconds": 0}).install()
+    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    namespace.kubectl("set", "image", "pod/corelog-2", "corelog=localhost/missing")
+    eventually(lambda: release.replicas("orders") == {0, 1}, "node 2 has stopped", 120, pause=1)
+    release.lose_volumes("corelog-1")
+    release.wait_for_log("corelog-1", "without the missing voters")
+    release.wait_for_log("corelog-1", "Kafka Server started")
+    release.tool("console-producer", "--topic", "orders", input="new\n")
+    assert release.records("orders", 2) == ["kept", "new"]
+    release.replace("corelog-2")
+    namespace.wait_until_ready("corelog-0", "corelog-1", "corelog-2")
+
+
+@pytest.mark.long
 def test_all_controllers_are_recovered_from_a_broker(namespace, release):
     controllers = [f"corelog-controller-{n}" for n in range(3)]
     release.set({"brokers.count": 2, "controllers.separate": True, "controllers.count": 3, "replicationFactor": 2, "dnsDelaySeconds": 0}).install()
@@ -134,6 +149,10 @@ def test_brokers_that_all_lost_their_volumes_do_not_format_under_living_controll
     release.lose_volumes("corelog-0", "corelog-1")
     for pod in "corelog-0", "corelog-1":
         release.wait_for_log(pod, "Not formatting")
+    release.set({"brokers.count": 3}).shell("helm upgrade corelog ./chart -f values.yaml")
+    namespace.wait_until_ready("corelog-2")
+    release.replace("corelog-0")
+    release.wait_for_log("corelog-0", "Not formatting")
     release.follow("give-up")
     namespace.wait_until_ready("corelog-0", "corelog-1")
 

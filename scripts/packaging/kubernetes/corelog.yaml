@@ -274,9 +274,15 @@ data:
       api PATCH "$record_path" \
         "{\"metadata\":{\"resourceVersion\":\"$version\"},\"data\":{\"id\":\"$cluster_id\",\"controllers\":\"$controllers\"$nodes}}"
     }
-    # Whether the cluster has outlived this volume: another broker runs, and the quorum has a leader. The controller then decides
-    # about the partitions, as under Kafka. Asking for their leaders would wait for elections that need this node.
-    cluster_survives() { ask 3 "$others" metadata-quorum describe --status &>/dev/null; }
+    # Whether the cluster has outlived this volume: the quorum has a leader, and a running broker has a replica. A new or drained
+    # broker proves nothing. The controller then decides about the partitions, as under Kafka. Asking for their leaders would wait
+    # for elections that need this node.
+    cluster_survives() {
+      local topics
+      ask 3 "$others" metadata-quorum describe --status >/dev/null || return
+      ask 30 "$others" log-dirs --describe | grep -F '"partition":' >/dev/null && return
+      topics=$(ask 10 "$others" topics --list) && [ -z "$topics" ]
+    } 2>/dev/null
     # Whether another controller runs with its metadata log. Empty voters that reach it elect no other log, even if they are a majority.
     voter_survives() {
       local n host health
@@ -323,8 +329,8 @@ data:
           waits "Not formatting: node $node has lost its volume, and no controller runs with the metadata. Without that, ALL topics \
     would be lost. Start the other nodes, bring the volume back and delete the pod, or copy the metadata: docs/start/KUBERNETES.md#a-lost-volume"
         else
-          waits "Not formatting: node $node has lost its volume, and the other brokers or the controllers are down. \
-    Start them, bring the volume back and delete the pod, or give up its data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
+          waits "Not formatting: node $node has lost its volume, and no running broker has a replica, or the controllers are down. \
+    Start the other nodes, bring the volume back and delete the pod, or give up its data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
         fi
       done
       if [ -z "$volume_id" ]; then
@@ -476,6 +482,7 @@ spec:
                 corelog.admin.listener=:9644
                 corelog.balancer.mode=off
                 corelog.dns.cache.ms=65000
+                corelog.quorum.recovery.timeout.ms=30000
                 corelog.standalone=false
                 default.replication.factor=3
                 initial.broker.registration.timeout.ms=1800000

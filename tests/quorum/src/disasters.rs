@@ -8,6 +8,8 @@ use crate::world::World;
 use corelog_base::{LeaderEpoch, Uuid};
 use std::time::Duration;
 
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(4);
+
 /// A voter gets a new disk, is formatted with `--standalone` and starts first. The others must keep their logs and go on.
 pub fn reformat_voter(world: &mut World, node: usize) {
     world.cut_power(0);
@@ -66,16 +68,21 @@ pub fn recover_quorum(world: &mut World, survivor: usize) {
     }
 }
 
+/// Stops a node. At its next start it is an empty static voter, which may have a recovery timeout.
+fn empty_disk(world: &mut World, node: usize, voters: &VoterSet) {
+    world.crash(node);
+    let directory = world.nodes[node].disk.directory;
+    world.nodes[node].disk = Disk { directory, static_voters: voters.clone(), needs_recovery: true, ..Disk::default() };
+    world.nodes[node].recovery_timeout = world.random.percent(50).then_some(RECOVERY_TIMEOUT);
+}
+
 /// Two empty nodes name themselves as static voters beside the only one, which commits alone until its restart.
 pub fn add_static_voters(world: &mut World, leader: usize) {
     world.note(leader, "static voters added");
     let added = [1, 2].map(|step| (leader + step) % world.nodes.len());
     let voters = VoterSet::from_iter([leader, added[0], added[1]].map(|node| as_static(&world.nodes[node].voter())));
     for node in added {
-        world.crash(node);
-        let directory = world.nodes[node].disk.directory;
-        world.nodes[node].disk =
-            Disk { directory, static_voters: voters.clone(), needs_recovery: true, ..Disk::default() };
+        empty_disk(world, node, &voters);
         world.start(node);
     }
     for _ in 0..10 {
@@ -100,10 +107,7 @@ pub fn empty_static_voters(world: &mut World, survivor: usize) {
     let voters = world.nodes[survivor].disk.static_voters.clone();
     let emptied = Vec::from_iter(voters.iter().map(|voter| voter.key.id.0 as usize).filter(|node| *node != survivor));
     for &node in &emptied {
-        world.crash(node);
-        let directory = world.nodes[node].disk.directory;
-        world.nodes[node].disk =
-            Disk { directory, static_voters: voters.clone(), needs_recovery: true, ..Disk::default() };
+        empty_disk(world, node, &voters);
     }
     if world.random.percent(50) {
         world.crash(survivor);
@@ -115,5 +119,25 @@ pub fn empty_static_voters(world: &mut World, survivor: usize) {
         world.run_for(pause);
         world.start(node);
     }
+    converge(world);
+}
+
+/// As many static voters stop as the quorum can spare, and then one more is emptied. Only a recovery timeout gives a leader.
+pub fn empty_voter_beside_missing_ones(world: &mut World, emptied: usize) {
+    let voters = world.nodes[emptied].disk.static_voters.clone();
+    let others = voters.iter().map(|voter| voter.key.id.0 as usize).filter(|node| *node != emptied);
+    let missing = Vec::from_iter(others.take(voters.len() - voters.majority()));
+    missing.iter().for_each(|node| world.crash(*node));
+    converge(world);
+    empty_disk(world, emptied, &voters);
+    world.start(emptied);
+    if world.nodes[emptied].recovery_timeout.is_some() {
+        converge(world);
+    } else if voters.len() % 2 == 1 {
+        // Of an even number, the running voters include a member of every majority.
+        world.run_for(RECOVERY_TIMEOUT * 4);
+        assert!(world.leaders().is_empty(), "an empty voter has voted without the missing ones");
+    }
+    missing.into_iter().for_each(|node| world.start(node));
     converge(world);
 }

@@ -34,6 +34,7 @@ const SITUATIONS: &[&str] = &[
     "log truncated",
     "majority emptied",
     "quorum recovered",
+    "recovery timed out",
     "snapshot installed",
     "snapshot refused",
     "static voters added",

@@ -127,11 +127,12 @@ fn check_single_fault(world: &mut World, leader: usize) {
     // The address of a replaced disk is never updated, and old voters cannot hear of a recovery that they do not reach.
     let is_listed_there = |voter: &Voter| voter.endpoints[0].port == world.nodes[any].port;
     let is_reachable = !is_dynamic || voters.by_id(world.nodes[any].key().id).is_some_and(is_listed_there);
-    let limit = match world.random.below(if is_dynamic { 8 } else { 10 }) {
+    let limit = match world.random.below(if is_dynamic { 8 } else { 11 }) {
         4 if is_dynamic => return disasters::reformat_voter(world, any),
         4 | 5 if is_reachable => return disasters::recover_quorum(world, any),
         8 => return disasters::empty_static_voters(world, any),
         9 => return disasters::empty_static_voters(world, leader),
+        10 => return disasters::empty_voter_beside_missing_ones(world, any),
         6 => {
             world.change_addresses(leader);
             (0..world.nodes.len()).for_each(|node| world.start(node));

@@ -24,6 +24,7 @@ pub struct Node {
     pub host: &'static str,
     pub port: u16,
     pub auto_join: bool,
+    pub recovery_timeout: Option<Duration>,
     /// Its log has another history than the quorum's, so only its own commits bind it.
     pub is_foreign: bool,
     pub stalled_until: Instant,
@@ -141,6 +142,7 @@ impl World {
             request_timeout: REQUEST_TIMEOUT,
             retry_backoff: Duration::from_millis(50),
             auto_join: *auto_join,
+            recovery_timeout: self.nodes[node].recovery_timeout,
         };
         let log = disk.index(&self.history);
         let Disk { election, needs_recovery, committed, superseded, .. } = *disk;
@@ -292,6 +294,7 @@ impl World {
             }
             Action::Rewrite(rewrite) => assert!(self.process(node).rewrite.replace(rewrite).is_none()),
             Action::Recovered => {}
+            Action::RecoveryTimedOut => self.note(node, "recovery timed out"),
             Action::LeaderRefused(why) | Action::Superseded(why) => {
                 let is_expected = self.nodes.iter().any(|node| node.is_foreign);
                 assert!(is_expected, "committed records stay: node {node}: {why}");

@@ -19,6 +19,7 @@
   "corelog.admin.listener" ":9644"
   "corelog.balancer.mode" "auto"
   "corelog.dns.cache.ms" (mul $values.dnsDelaySeconds 1000)
+  "corelog.quorum.recovery.timeout.ms" "30000"
   "corelog.standalone" "false" }}
 
 {{- $replicas := int (include "corelog.replicationFactor" $root) }}

@@ -65,6 +65,9 @@ impl QuorumConfig {
             request_timeout: timeout("controller.quorum.request.timeout.ms")?,
             retry_backoff: millis("controller.quorum.retry.backoff.ms").max(Duration::from_millis(1)),
             auto_join: settings.flag("controller.quorum.auto.join.enable"),
+            recovery_timeout: u64::try_from(settings.number::<i64>("corelog.quorum.recovery.timeout.ms"))
+                .ok()
+                .map(Duration::from_millis),
         };
         Ok(Self {
             replica,

@@ -147,6 +147,10 @@ impl Quorum {
                 Action::AppendFetched(bytes) => state.stats.fetched_records += state.log()?.append_batches(&bytes)?,
                 Action::Rewrite(rewrite) => state.disk.rewrite = Some((rewrite, state.replica.election().epoch)),
                 Action::Recovered => tracing::info!("the metadata log is up to date; this controller may vote"),
+                Action::RecoveryTimedOut => tracing::warn!(
+                    "no leader within corelog.quorum.recovery.timeout.ms, so this controller now votes for an intact log \
+                     without the missing voters. Metadata changes that only they have would be lost"
+                ),
                 Action::LeaderRefused(why) | Action::Superseded(why) => {
                     tracing::error!(
                         dir = %self.dir.display(),

@@ -191,7 +191,8 @@ impl Replica {
         {
             recovery.note_log_end(candidate.id, log_end);
         }
-        let is_eligible = log_end >= self.log.end() && self.recovery_allows_vote(contested, log_end);
+        let may_vote = self.recovery_allows_vote(contested, log_end) || self.timeout_allows_vote(contested, log_end);
+        let is_eligible = log_end >= self.log.end() && may_vote;
         let granted = match self.election.vote {
             _ if pre_vote => is_eligible && !self.has_live_leader(),
             Some(earlier) => earlier.matches(candidate),

@@ -182,6 +182,8 @@ pub enum Action {
     Rewrite(Rewrite),
     /// The disk can be trusted at the next start.
     Recovered,
+    /// The replica no longer waits for the missing voters. The operator should know.
+    RecoveryTimedOut,
     /// The leader's log contradicts committed records, so the replica ignores it. The text is for the operator.
     LeaderRefused(String),
     /// Another quorum has replaced the one in this log. The replica takes no part any more, also after a restart.

@@ -66,6 +66,8 @@ pub struct ReplicaConfig {
     pub retry_backoff: Duration,
     /// Asks the leader to become a voter.
     pub auto_join: bool,
+    /// After this long without a leader, a recovering voter votes without the missing ones, as Kafka's does at once.
+    pub recovery_timeout: Option<Duration>,
 }
 
 /// What a replica finds on its disk, all of it durable.
@@ -236,6 +238,7 @@ impl Replica {
         self.poll_leader();
         self.poll_resignation();
         self.poll_search();
+        self.poll_recovery_timeout();
         self.poll_survey();
         self.poll_fetch();
         self.poll_own_membership();

@@ -24,6 +24,8 @@ pub(super) struct Recovery {
     has_seen_history: bool,
     /// The voters that cannot be probed: Kafka 3.9.
     without_pre_vote: BTreeSet<BrokerId>,
+    /// [`super::ReplicaConfig::recovery_timeout`] has passed, so the voters that were not heard no longer count.
+    has_timed_out: bool,
 }
 
 impl Recovery {
@@ -71,7 +73,8 @@ impl Replica {
         let asked_at = || voters.except(self.key().id).map(|voter| recovery.surveyed.get(&voter.key.id));
         let late = asked_at().flatten().filter(|at| **at >= self.old_elections_end(recovery)).count();
         // All of the others, or enough to include a member of every majority.
-        !voters.is_empty() && (asked_at().all(|at| at.is_some()) || late + voters.majority() > voters.len())
+        let has_surveyed = asked_at().all(|at| at.is_some()) || late + voters.majority() > voters.len();
+        !voters.is_empty() && (has_surveyed || recovery.has_timed_out)
     }
 
     /// Whether only reaching the end of the leader's log is missing. A leader that does not list this voter commits without
@@ -89,6 +92,28 @@ impl Replica {
         let is_covered = |id| recovery.log_ends.get(&id).is_some_and(|end| *end <= log_end);
         let has_best_log = self.voters().except(self.key().id).all(|voter| is_covered(voter.key.id));
         is_new_cluster || (has_best_log && self.may_acknowledge() && epoch > recovery.surveyed_epoch)
+    }
+
+    /// Whether another voter gets the vote although some are missing. This replica still does not stand, so the log that is
+    /// elected is an intact one, and no worse than any that was heard of.
+    pub(super) fn timeout_allows_vote(&self, epoch: LeaderEpoch, log_end: LogPosition) -> bool {
+        self.recovery.as_ref().is_some_and(|it| {
+            it.has_timed_out && epoch > it.surveyed_epoch && it.log_ends.values().all(|end| *end <= log_end)
+        })
+    }
+
+    /// The time counts while a majority is there without a leader, so voters that start together wait for each other.
+    pub(super) fn poll_recovery_timeout(&mut self) {
+        let Some(timeout) = self.config.recovery_timeout else { return };
+        let majority = self.voters().majority();
+        let Some(recovery) = self.recovery.as_mut().filter(|it| it.has_seen_history && !it.has_timed_out) else {
+            return;
+        };
+        let since = recovery.surveyed.values().copied().fold(self.leader_seen_at, Instant::max);
+        if recovery.surveyed.len() + 1 >= majority && self.timer.is_due(since.plus(timeout)) {
+            recovery.has_timed_out = true;
+            self.outbox.local(Action::RecoveryTimedOut);
+        }
     }
 
     /// A log that names this replica as the only voter may predate the other voters, or come from formatting with

@@ -49,6 +49,7 @@ impl Node {
             request_timeout: 2 * SECOND,
             retry_backoff: Duration::ZERO,
             auto_join: false,
+            recovery_timeout: None,
         };
         let mut log = LogIndex::default();
         log.append(end, Some((0..voters).map(voter).collect()));
