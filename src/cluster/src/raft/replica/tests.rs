@@ -157,6 +157,41 @@ fn invalid_votes_get_kafkas_errors() {
 }
 
 #[test]
+fn after_the_recovery_timeout_a_voter_votes_for_the_best_known_log_but_does_not_stand() {
+    let mut node = Node::new(3, at(1, 5), true);
+    node.replica.config.recovery_timeout = Some(30 * SECOND);
+    let grants = |node: &mut Node, candidate: usize, log_end| {
+        node.ask(Request::Vote(Vote { candidate: voter(candidate).key, pre_vote: true, ..vote(1, log_end) }));
+        node.responses.last().unwrap().body == Body::VoteGranted
+    };
+    let answer_as_voter_1 = |node: &mut Node, body: Body| {
+        for (id, peer, request) in std::mem::take(&mut node.sent) {
+            let response = match (peer.id, request) {
+                (BrokerId(1), Request::Vote(_)) => {
+                    Response { error: ErrorCode::None, leader: hint(1, None), body: body.clone() }
+                }
+                _ => Response::bare(Response::UNREACHABLE),
+            };
+            node.step(Event::Response(id, response));
+        }
+    };
+    node.now = node.now.plus(100 * SECOND);
+    assert!(!grants(&mut node, 1, at(1, 5)), "time without a majority does not count");
+    for _ in 0..29 {
+        answer_as_voter_1(&mut node, Body::Empty);
+        node.wait(SECOND);
+        assert!(!grants(&mut node, 1, at(1, 5)));
+    }
+    for _ in 0..10 {
+        answer_as_voter_1(&mut node, Body::VoteGranted);
+        node.wait(SECOND);
+    }
+    assert_eq!(node.replica.election().vote, None);
+    assert!(grants(&mut node, 1, at(1, 5)));
+    assert!(grants(&mut node, 2, at(1, 9)) && !grants(&mut node, 1, at(1, 5)));
+}
+
+#[test]
 fn no_request_uses_up_the_epochs() {
     let requests = |epoch| {
         let leader = hint(epoch, Some(1));
