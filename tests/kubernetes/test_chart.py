@@ -325,6 +325,22 @@ def test_brokers_are_removed_only_after_a_drain(namespace, release):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("count", [1, 2])
+def test_the_next_upgrade_finishes_or_cancels_the_drain_of_a_failed_one(namespace, release, count):
+    release.set({"brokers.count": 2, "dnsDelaySeconds": 0}).install()
+    release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "1")
+    release.tool("console-producer", "--topic", "single", input="kept\n")
+    release.set({"brokers.count": 1, "config": {"num.partitions": "many"}})
+    assert release.shell("helm upgrade corelog ./chart -f values.yaml --wait --timeout 60s", check=False).code
+    assert "corelog-1" not in release.pods()
+    release.set({"brokers.count": count, "config": {"num.partitions": 2}}).follow("change")
+    assert (release.brokers(), release.records("single", 1)) == (set(range(count)), ["kept"])
+    assert "drain." not in release.tool("configs", "--describe", "--entity-type", "brokers", "--entity-default")
+    assert "corelog-resize" not in namespace.kubectl("get", "configmaps").out
+    release.tool("status", "--config", "env:")
+
+
+@pytest.mark.long
 def test_a_broker_is_drained_also_while_the_statefulset_is_deleted(namespace, release):
     release.set({"brokers.count": 2}).install()
     release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "1")

@@ -161,8 +161,9 @@ data:
   resize.sh: |
     # resize.sh drain COUNT    moves all replicas off the brokers with an id of COUNT or more, and prints the StatefulSet's patch
     # resize.sh remove COUNT   unregisters those brokers, once their pods are gone
+    # A further argument is the first id that a failed upgrade has drained. Of those brokers, the ones that stay take replicas again.
     . "${0%/*}/common.sh"
-    [[ $* =~ ^(drain|remove)\ [1-9][0-9]*$ ]] || fail "usage: resize.sh drain|remove COUNT"
+    [[ $* =~ ^(drain|remove)\ [1-9][0-9]*(\ [1-9][0-9]*)?$ ]] || fail "usage: resize.sh drain|remove COUNT [FIRST-DRAINED]"
     [ -e $run/client.properties ] || write_client_properties
     staying=$(for ((n = 0; n < $2 && n < 3; n++)); do echo "$CLUSTER_NAME-$n.$DOMAIN:9094"; done | paste -sd,)
     node() { ask 0 "$staying" node "$@" >&2; }
@@ -170,7 +171,13 @@ data:
       sed -En 's/^([0-9]+) .*/\1/p')
     [ -n "$brokers" ] || fail "The cluster lists no broker."
     leaving=
-    for broker in $brokers; do ((broker < $2)) || leaving+=" $broker"; done
+    for broker in $brokers; do
+      if ((broker >= $2)); then
+        leaving+=" $broker"
+      elif ((broker >= ${3:-$2})); then
+        node drain "$broker" --cancel
+      fi
+    done
     if [ "$1" = drain ]; then
       # All drains begin first, so that no replica moves to a broker that leaves next.
       begun=

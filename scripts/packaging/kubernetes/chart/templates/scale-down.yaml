@@ -1,6 +1,21 @@
 {{- $name := .Release.Name }}
-{{- if include "corelog.shrinks" . }}
+{{- $shrinks := include "corelog.shrinks" . }}
+{{- /* This config map lasts from a drain's start to the upgrade's end. If that upgrade fails, the next one finishes or undoes the drain. */}}
+{{- $unfinished := and .Release.IsUpgrade (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-resize")) }}
+{{- $firstDrained := min .Values.brokers.count (dig "data" "firstDrained" .Values.brokers.count ($unfinished | default dict)) }}
 {{- range $step, $when := dict "drain" "pre" "remove" "post" }}
+{{- if or $shrinks (and $unfinished (eq $step "remove")) }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "corelog.metadata" (list $ "-resize") | nindent 2 }}
+  annotations:
+    helm.sh/hook: {{ $when }}-upgrade
+    helm.sh/hook-weight: {{ eq $when "pre" | ternary "-1" "1" | quote }}
+    helm.sh/hook-delete-policy: before-hook-creation{{ if eq $when "post" }},hook-succeeded{{ end }}
+data:
+  firstDrained: {{ quote $firstDrained }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -8,7 +23,7 @@ metadata:
   {{- include "corelog.metadata" (list $ (print "-" $step)) | nindent 2 }}
   annotations:
     # A rollback to this revision lowers the count again.
-    helm.sh/hook: {{ $when }}-upgrade,{{ $when }}-rollback
+    helm.sh/hook: {{ $when }}-upgrade{{ if $shrinks }},{{ $when }}-rollback{{ end }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0
@@ -23,7 +38,7 @@ spec:
       containers:
         - name: {{ $step }}
           {{- include "corelog.container" $ | nindent 10 }}
-          command: [bash, /etc/corelog/chart/resize.sh, {{ $step }}, {{ quote $.Values.brokers.count }}]
+          command: [bash, /etc/corelog/chart/resize.sh, {{ $step }}, {{ quote $.Values.brokers.count }}, {{ quote $firstDrained }}]
           env:
             {{- include "corelog.variables" $ | nindent 12 }}
           resources:
