@@ -14,6 +14,8 @@ from .process import free_port, run
 
 CACHE = TARGET / "test-jvm"
 QUICK = ("-XX:TieredStopAtLevel=1", "-XX:CompileThresholdScaling=8", "-XX:+UseSerialGC", "-Xms128m", "-XX:-UsePerfData")
+# Otherwise the JVM warns on standard error when a codec loads its library or an index is unmapped. An archive needs the same options.
+NATIVE_ACCESS = ("--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow")
 
 
 def made_once(name, inputs, make):
@@ -67,15 +69,15 @@ def _archive(jars):
         run(["java", "-Xmx512m", *QUICK, f"-XX:DumpLoadedClassList={classes}", *_logging("WARN"), *warmup], timeout=300)
         shutil.rmtree(directory / "data")
         dump = ["-Xshare:dump", f"-XX:SharedClassListFile={classes}", f"-XX:SharedArchiveFile={directory}/classes.jsa"]
-        run(["java", "-Xmx512m", *dump, "-cp", f"{jars}/*"], timeout=300)
+        run(["java", "-Xmx512m", *NATIVE_ACCESS, *dump, "-cp", f"{jars}/*"], timeout=300)
 
-    return made_once(jars.name, _fingerprint(jars), make) / "classes.jsa"
+    return made_once(jars.name, (_fingerprint(jars), NATIVE_ACCESS), make) / "classes.jsa"
 
 
 def java(*argv, heap="-Xmx512m", level="ERROR", jars=KAFKA_JARS, class_path=None):
     """The command line that runs a class of Apache Kafka or a `.java` file; `argv` may begin with options of the JVM.
     `class_path` replaces the directory `jars`, and gets no archive."""
-    argv, options = list(map(str, argv)), [heap, *QUICK, *_logging(level)]
+    argv, options = list(map(str, argv)), [heap, *QUICK, *NATIVE_ACCESS, *_logging(level)]
     if class_path is None:
         jars = jars.resolve()
         class_path = f"{jars}/*"
