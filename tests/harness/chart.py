@@ -62,6 +62,10 @@ class Release:
     def cluster_id(self):
         return json.loads(self.tool("metadata-quorum", "describe", "--status", "--output", "json"))["clusterId"]
 
+    def produce(self, topic, value):
+        """Waits for the acknowledgement. By default the tool gives up after 6 s with exit code 0, and new pods' names can take longer to resolve."""
+        self.tool("console-producer", "--topic", topic, "--sync", "--request-timeout-ms", "50000", input=value + "\n")
+
     def records(self, topic, count):
         return self.tool("console-consumer", "--topic", topic, "--from-beginning", "--max-messages", str(count)).splitlines()
 

@@ -62,7 +62,7 @@ def test_applying_the_template_keeps_the_id_and_formats_over_no_lost_cluster(nam
     release.set({"brokers.count": 3, "dnsDelaySeconds": 0}).apply_template()
     namespace.wait_until_ready(*pods)
     cluster_id, before = release.cluster_id(), release.pods()
-    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.produce("orders", "kept")
     release.apply_template()
     assert namespace.get("statefulset", "corelog")["metadata"]["generation"] == 1 and release.pods() == before
 
@@ -82,7 +82,7 @@ def test_applying_the_template_keeps_the_id_and_formats_over_no_lost_cluster(nam
 def test_partitions_that_wait_for_a_lost_broker_do_not_keep_it_from_formatting(namespace, release):
     pods = ["corelog-0", "corelog-1", "corelog-2"]
     release.set({"brokers.count": 3, "dnsDelaySeconds": 0}).install()
-    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.produce("orders", "kept")
     old = release.pods()["corelog-1"]
     namespace.kubectl("delete", "pvc", "data-corelog-1", "--wait=false")
     namespace.crash(*pods)
@@ -96,27 +96,27 @@ def test_partitions_that_wait_for_a_lost_broker_do_not_keep_it_from_formatting(n
 @pytest.mark.long
 def test_two_lost_voters_get_the_metadata_from_the_third(namespace, release):
     release.set({"brokers.count": 3, "dnsDelaySeconds": 0}).install()
-    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.produce("orders", "kept")
     release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "2")
-    release.tool("console-producer", "--topic", "single", input="lost\n")
+    release.produce("single", "lost")
     release.lose_volumes("corelog-0", "corelog-2")
     namespace.wait_until_ready("corelog-0", "corelog-1", "corelog-2")
     eventually(lambda: release.replicas("orders") == {0, 1, 2}, "all replicas are in sync", 120, pause=1)
     assert release.records("orders", 1) == ["kept"]
-    release.tool("console-producer", "--topic", "single", input="new\n")
+    release.produce("single", "new")
     assert release.records("single", 1) == ["new"]
 
 
 @pytest.mark.long
 def test_the_cluster_goes_on_with_one_voter_emptied_and_another_down(namespace, release):
     release.set({"brokers.count": 3, "dnsDelaySeconds": 0}).install()
-    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.produce("orders", "kept")
     namespace.kubectl("set", "image", "pod/corelog-2", "corelog=localhost/missing")
     eventually(lambda: release.replicas("orders") == {0, 1}, "node 2 has stopped", 120, pause=1)
     release.lose_volumes("corelog-1")
     release.wait_for_log("corelog-1", "without the missing voters")
     release.wait_for_log("corelog-1", "Kafka Server started")
-    release.tool("console-producer", "--topic", "orders", input="new\n")
+    release.produce("orders", "new")
     assert release.records("orders", 2) == ["kept", "new"]
     release.replace("corelog-2")
     namespace.wait_until_ready("corelog-0", "corelog-1", "corelog-2")
@@ -126,7 +126,7 @@ def test_the_cluster_goes_on_with_one_voter_emptied_and_another_down(namespace, 
 def test_all_controllers_are_recovered_from_a_broker(namespace, release):
     controllers = [f"corelog-controller-{n}" for n in range(3)]
     release.set({"brokers.count": 2, "controllers.separate": True, "controllers.count": 3, "replicationFactor": 2, "dnsDelaySeconds": 0}).install()
-    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.produce("orders", "kept")
     release.lose_volumes(*controllers)
     for pod in controllers:
         release.wait_for_log(pod, "Not formatting")
@@ -142,7 +142,7 @@ def test_all_controllers_are_recovered_from_a_broker(namespace, release):
 @pytest.mark.long
 def test_brokers_that_all_lost_their_volumes_do_not_format_under_living_controllers(namespace, release):
     release.set({"brokers.count": 2, "controllers.separate": True, "controllers.count": 3, "replicationFactor": 2, "dnsDelaySeconds": 0}).install()
-    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.produce("orders", "kept")
     release.lose_volumes("corelog-controller-1")
     namespace.wait_until_ready("corelog-controller-1")
     assert release.records("orders", 1) == ["kept"]
@@ -160,7 +160,7 @@ def test_brokers_that_all_lost_their_volumes_do_not_format_under_living_controll
 @pytest.mark.long
 def test_the_only_controller_is_recovered_from_a_broker(namespace, release):
     release.set({"brokers.count": 2, "replicationFactor": 2, "dnsDelaySeconds": 0}).install()
-    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.produce("orders", "kept")
     release.lose_volumes("corelog-0")
     release.wait_for_log("corelog-0", "ALL topics would be lost")
     assert "kubectl" not in namespace.log("corelog-0")
@@ -191,7 +191,7 @@ def test_a_cluster_outlives_its_config_map(namespace, release):
 def test_the_bootstrap_service_has_one_broker_while_none_may_stop(namespace, release):
     values = {"brokers.count": 2, "controllers.separate": True, "replicationFactor": 2, "dnsDelaySeconds": 3600}
     release.set(values).install()
-    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.produce("orders", "kept")
     release.replace("corelog-1")
     eventually(lambda: "when DNS caches have expired" in namespace.kubectl("events").out, "the reason in an event", 120, pause=1)
     wait_for_service(namespace, "corelog-0")
@@ -325,15 +325,17 @@ def test_brokers_are_removed_only_after_a_drain(namespace, release):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("count", [1, 2])
+@pytest.mark.parametrize("count", [3, 4])
 def test_the_next_upgrade_finishes_or_cancels_the_drain_of_a_failed_one(namespace, release, count):
-    release.set({"brokers.count": 2, "dnsDelaySeconds": 0}).install()
-    release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "1")
-    release.tool("console-producer", "--topic", "single", input="kept\n")
-    release.set({"brokers.count": 1, "config": {"num.partitions": "many"}})
-    assert release.shell("helm upgrade corelog ./chart -f values.yaml --wait --timeout 60s", check=False).code
-    assert "corelog-1" not in release.pods()
-    release.set({"brokers.count": count, "config": {"num.partitions": 2}}).follow("change")
+    release.set({"brokers.count": 4, "dnsDelaySeconds": 0}).install()
+    release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "3")
+    release.produce("single", "kept")
+    release.set({"brokers.count": 3, "config": {"num.partitions": "many"}})
+    assert release.follow("change", {"1h": "3m"}, check=False).code
+    assert "corelog-3" not in release.pods()
+    release.set({"brokers.count": count, "config": {"num.partitions": 2}})
+    # Helm's wait fails at once while the pod with the wrong value is still there.
+    eventually(lambda: release.follow("change", check=False).code == 0, "an upgrade succeeds", 600, pause=10)
     assert (release.brokers(), release.records("single", 1)) == (set(range(count)), ["kept"])
     assert "drain." not in release.tool("configs", "--describe", "--entity-type", "brokers", "--entity-default")
     assert "corelog-resize" not in namespace.kubectl("get", "configmaps").out
@@ -344,7 +346,7 @@ def test_the_next_upgrade_finishes_or_cancels_the_drain_of_a_failed_one(namespac
 def test_a_broker_is_drained_also_while_the_statefulset_is_deleted(namespace, release):
     release.set({"brokers.count": 2}).install()
     release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "1")
-    release.tool("console-producer", "--topic", "single", input="only on 1\n")
+    release.produce("single", "only on 1")
     namespace.kubectl("delete", "statefulset", "corelog", "--cascade=orphan")
     release.set({"brokers.count": 1}).follow("change")
     assert (release.brokers(), release.records("single", 1)) == ({0}, ["only on 1"])

@@ -78,7 +78,7 @@ def test_new_brokers_are_filled_and_removed_ones_drained(namespace, release):
     assert "too few brokers" in release.shell("kubectl logs job/corelog-drain").out and len(release.pods()) == 4
     release.tool("topics", "--delete", "--topic", "wide")
     release.tool("topics", "--create", "--topic", "single", "--replica-assignment", "3")
-    release.tool("console-producer", "--topic", "single", input="only on 3\n")
+    release.produce("single", "only on 3")
     release.follow("change")
     assert release.brokers() == release.replicas("orders") == {0, 1, 2} and release.records("single", 1) == ["only on 3"]
     load.pause("removing a broker")

@@ -104,7 +104,7 @@ def test_the_example_serves_and_renews_its_authority(namespace, release, image, 
 
 def test_logins_come_on_when_all_pods_restart_and_the_drain_has_them(namespace, release):
     release.set({"brokers.count": 4, "dnsDelaySeconds": 0}).install()
-    release.tool("console-producer", "--topic", "orders", input="kept\n")
+    release.produce("orders", "kept")
     release.shell("kubectl create secret generic corelog-users --from-literal=corelog-node=one --from-literal=admin=two --from-literal=.dot=three '--from-literal=spaced= four'")
     release.set({"auth.secretName": "corelog-users"}).shell(example(REFERENCE, "sh restart-all"))
     namespace.wait_until_ready(*(f"corelog-{n}" for n in range(4)))
