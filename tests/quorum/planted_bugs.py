@@ -67,6 +67,7 @@ WORKSPACE = f"""
 [workspace]
 members = ["tests/quorum"]
 resolver = "3"
+[workspace.lints]
 [workspace.dependencies]
 corelog-base = {{ path = "{ROOT / 'src/base'}" }}
 [profile.release]
