@@ -81,8 +81,8 @@ BUGS = [
         "a stray log goes one offset early",
         "unclean-election",
         "log/src/removal/stray_evidence.rs",
-        "replica.log_start >= end",
-        "replica.log_start.plus(1) >= end",
+        "Some(replica.log_start) >= end",
+        "Some(replica.log_start.plus(1)) >= end",
     ),
     Bug(
         "a stray log stays after its records were deleted",
