@@ -360,7 +360,8 @@ def test_a_repair_does_not_silently_leave_a_transaction_without_its_marker(make_
     cluster.wait_for_isr("t")
     write(cluster, "t", producer, key="new")
     producer.end(commit=True)
-    compact_until(cluster, "t", lambda: all(record.offset != 3 for _, record in stored(cluster[1], "t")), churn)
+    # Offset 2 shares the marker's segment, which a listing can miss while the cleaner replaces it.
+    compact_until(cluster, "t", lambda: {record.offset for _, record in stored(cluster[1], "t")} & {2, 3} == {2}, churn)
     cluster[damaged].stop()
     (cluster[damaged].partition_dir("t") / f"{segment:020}.log").unlink()
     cluster.start()
