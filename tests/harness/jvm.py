@@ -14,7 +14,7 @@ from .process import free_port, run
 
 CACHE = TARGET / "test-jvm"
 QUICK = ("-XX:TieredStopAtLevel=1", "-XX:CompileThresholdScaling=8", "-XX:+UseSerialGC", "-Xms128m", "-XX:-UsePerfData")
-# Otherwise the JVM warns on standard error when a codec loads its library or an index is unmapped. An archive needs the same options.
+# Otherwise the JVM warns on standard error when a codec loads its library or an index is unmapped. The class archive must be made with the same options.
 NATIVE_ACCESS = ("--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow")
 
 

@@ -1,6 +1,6 @@
 {{- $name := .Release.Name }}
 {{- $shrinks := include "corelog.shrinks" . }}
-{{- /* This config map lasts from a drain's start to the upgrade's end. If that upgrade fails, the next one finishes or undoes the drain. */}}
+{{- /* This config map lasts from a drain's start to the upgrade's end. If that upgrade fails, the next one finishes or cancels the drain. */}}
 {{- $unfinished := and .Release.IsUpgrade (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-resize")) }}
 {{- $firstDrained := min .Values.brokers.count (dig "data" "firstDrained" .Values.brokers.count ($unfinished | default dict)) }}
 {{- range $step, $when := dict "drain" "pre" "remove" "post" }}
