@@ -212,11 +212,17 @@ check_machine() { # what is no sysctl
   else line "locked memory, KiB (this shell)" "$locked" "8192 or more" "see tuning/limits.d and the unit"; fi
 }
 
+mount_notes() { # which mounts hold logs is not known here, so this is no deviation
+  awk '$3 == "xfs" && $4 !~ /(^|,)lazytime(,|$)/ {
+    print "  note: if " $2 " holds logs, mount it with noatime,lazytime (tuning/mount/fstab.example)" }' "$root/proc/mounts" 2>/dev/null || true
+}
+
 check() {
   deviating=0 manual=()
   check_values
   check_tcp_maxima
   check_machine
+  mount_notes
   network_notes
   [ "$deviating" -eq 0 ] || echo "$deviating deviate; fix with: sudo $0 apply${interface:+ --interface $interface --irq-cpus $irq_cpus}"
   [ "${#manual[@]}" -eq 0 ] || printf 'to do by hand: %s\n' "${manual[@]}"

@@ -35,6 +35,7 @@ def why_not():
 
 class LoopFs:
     EXT4 = ["-m", "0"]
+    MOUNT_OPTIONS = "loop"
 
     def __init__(self, directory, kind, mib):
         self.prepare(directory)
@@ -63,7 +64,7 @@ class LoopFs:
         directory.mkdir(parents=True, exist_ok=True)
 
     def mount(self):
-        run(["mount", "-o", "loop", self.image, self.path])
+        run(["mount", "-o", self.MOUNT_OPTIONS, self.image, self.path])
 
     def unmount(self):
         # The kernel closes the files of a killed process's io_uring some time after the process has ended.

@@ -91,7 +91,8 @@ pub fn write(log: &mut Log) {
 
 pub async fn write_async(log: &mut Log) {
     while let Some(mut job) = log.take_write() {
-        let result = if job.try_run() { Ok(()) } else { job.run().await };
+        job.try_on_core();
+        let result = job.run().await;
         let Written { failed, .. } = log.complete_write(job, result);
         assert!(failed.is_none(), "{failed:?}");
     }

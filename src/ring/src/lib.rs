@@ -33,7 +33,7 @@ pub use cold::residency::Residency;
 pub use cross_core::mailbox;
 #[cfg(any(test, feature = "test-support"))]
 pub use file::fault;
-pub use file::{append, append::AppendPath, watchdog};
+pub use file::{append, watchdog};
 pub use fs::{bulk, copy, file_identity, ownership, rotating_file};
 pub use machine::{probe, selftest};
 pub use memory::{allocator, buffer, prefetch};

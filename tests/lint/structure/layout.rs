@@ -201,7 +201,7 @@ pub const SHARD_FILES: &[&str] =
 pub const SHARD_METHODS_MAX: usize = 49;
 
 /// Parameters and fields that take the whole `Shard`. The count may only fall.
-pub const SHARD_PARAMETERS: usize = 662;
+pub const SHARD_PARAMETERS: usize = 660;
 /// Uses of `Result<_, String>`. The count may only fall.
 pub const STRING_RESULTS: usize = 517;
 

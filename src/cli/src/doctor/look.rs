@@ -184,6 +184,11 @@ fn file_system(report: &mut Report, area: &str, mount: &Mount) {
     let mend = "add noatime to its options in /etc/fstab, then mount -o remount";
     let atime = if mount.has("noatime") { "noatime" } else { "updated on reads" };
     report.compare(area, "access times", atime, "noatime", mount.has("noatime"), mend);
+    if mount.kind == "xfs" && !mount.has("lazytime") {
+        let advice =
+            "add lazytime to its options in /etc/fstab, remount and restart: appends then use io_uring (Linux 7.0)";
+        report.advise(area, "modification times", "written with each append", advice);
+    }
     for harmful in ["sync", "dirsync", "data=journal", "data=writeback", "nobarrier", "barrier=0"] {
         if mount.has(harmful) {
             report.compare(area, "mount option", harmful, "not set", false, "see tuning/mount/fstab.example");

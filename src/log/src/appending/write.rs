@@ -11,10 +11,10 @@ use crate::format::txn_index::{self, AbortedTxn};
 use crate::producers::{FirstSequence, Undo};
 use crate::removal::{Reason, disk};
 use crate::segment::{Segment, TxnIndexState};
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use corelog_base::{Offset, TimestampMs};
 use corelog_ring::errno;
-use corelog_ring::file::{File, OpenMode};
+use corelog_ring::file::{Append, File, OpenMode, append_in_ring};
 use corelog_ring::runtime::Disk;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -69,7 +69,10 @@ pub struct WriteJob {
     batches: VecDeque<Queued>,
     /// Bytes of the offset and the time index that the prelude writes.
     index_bytes: (usize, usize),
-    /// Of [`Self::try_run`], for [`Self::run`] to handle.
+    /// The bytes of `batches`, and how many of them are in the file.
+    len: usize,
+    written: usize,
+    /// Of an earlier step, for [`Self::run`] to handle.
     error: Option<io::Error>,
     /// Told of each part of a long job. Most have none.
     health: Option<DirHealth>,
@@ -110,6 +113,8 @@ impl Log {
             position: u64::from(active.written.size),
             batches: VecDeque::new(),
             index_bytes: (0, 0),
+            len: 0,
+            written: 0,
             error: None,
             health: None,
         };
@@ -120,7 +125,8 @@ impl Log {
             // The job takes the queue with its allocation, so an idle log holds none.
             job.batches = std::mem::take(&mut self.queue);
         }
-        job.health = (job.batches.len() > 1 && job.len() > PART_BYTES).then(|| self.health.clone());
+        job.len = job.batches().map(|batch| batch.meta.size as usize).sum();
+        job.health = (job.batches.len() > 1 && job.len > PART_BYTES).then(|| self.health.clone());
         self.writing = true;
         Some(job)
     }
@@ -238,6 +244,7 @@ impl Log {
             self.unsynced.dir = true;
         }
         self.used = true;
+        job.file.iter().for_each(|file| file.note_appended(job.position, job.len, job.slices()));
         let uses_journal = self.flushes_every_write() && job.roll.is_none();
         match &mut self.journal {
             Some(journal) if uses_journal => journal.written(job.position, job.parts()),
@@ -280,7 +287,7 @@ impl Log {
 impl WriteJob {
     /// Bytes the job writes.
     pub fn len(&self) -> usize {
-        self.batches().map(|batch| batch.meta.size as usize).sum()
+        self.len
     }
 
     /// True when the job only rolls.
@@ -305,18 +312,72 @@ impl WriteJob {
         self.roll.is_some() || self.position == 0
     }
 
-    /// Performs the job if that takes one write on the core. Where this returns false, call [`Self::run`].
-    pub fn try_run(&mut self) -> bool {
-        let (Some(file), None) = (&self.file, &self.prelude) else { return false };
-        let mut parts: SmallVec<IoSlice<'_>, 8> = SmallVec::with_capacity(2 * self.batches.len());
-        for batch in self.batches() {
-            parts.push(IoSlice::new(batch.head.as_slice()));
-            parts.push(IoSlice::new(&batch.rest));
+    fn slices(&self) -> impl Iterator<Item = &[u8]> {
+        self.batches().flat_map(|batch| [batch.head.as_slice(), &batch.rest])
+    }
+
+    /// What an earlier short write has left, and its position.
+    fn unwritten(&self) -> (SmallVec<IoSlice<'_>, 4>, u64) {
+        let mut skipped = self.written;
+        let rest = self.slices().filter_map(|slice| {
+            let done = skipped.min(slice.len());
+            skipped -= done;
+            (done < slice.len()).then(|| IoSlice::new(&slice[done..]))
+        });
+        (rest.collect(), self.position + self.written as u64)
+    }
+
+    /// The segment, if all that remains is one write of a bounded size. Other jobs need [`Self::run`].
+    pub fn simple_target(&self) -> Option<&File> {
+        self.file.as_ref().filter(|_| self.prelude.is_none() && self.error.is_none() && self.health.is_none())
+    }
+
+    /// True if nothing is left for [`Self::run`].
+    pub fn is_done(&self) -> bool {
+        self.written == self.len && self.prelude.is_none() && self.error.is_none()
+    }
+
+    /// Writes what needs no wait, with one call on the core.
+    pub fn try_on_core(&mut self) {
+        let Some(file) = self.simple_target().filter(|_| !self.is_done()) else { return };
+        let result = {
+            let (parts, position) = self.unwritten();
+            file.try_write_vectored(&parts, position)
+        };
+        self.note_write(result);
+    }
+
+    /// Writes what needs no wait, with one submission for all `jobs` whose device appends through the ring.
+    /// What that leaves is tried on the core.
+    pub fn try_in_ring(jobs: &mut [Self]) {
+        let Some(first) = jobs.iter().find_map(|job| job.simple_target().filter(|it| it.appends_in_ring())) else {
+            return;
+        };
+        let targets = jobs.iter().enumerate().filter_map(|(at, job)| Some((at, job.simple_target()?, job.unwritten())));
+        let targets = Vec::from_iter(targets.filter(|(_, file, _)| file.device_number() == first.device_number()));
+        let appends = targets.iter().map(|(_, file, (parts, position))| Append { file, parts, position: *position });
+        let written = append_in_ring(&Vec::from_iter(appends));
+        for (at, bytes) in Vec::from_iter(targets.into_iter().map(|(at, ..)| at).zip(written)) {
+            jobs[at].written += bytes;
+            jobs[at].try_on_core();
         }
-        let Some(result) = file.try_write_vectored(&parts, self.position) else { return false };
-        drop(parts);
-        self.error = result.err();
-        self.error.is_none()
+    }
+
+    /// Writes the rest of a job that has a [`Self::simple_target`]. Blocking.
+    pub fn write_blocking(&mut self) {
+        let Some(file) = self.simple_target() else { return };
+        let result = {
+            let (mut parts, position) = self.unwritten();
+            file.write_blocking(&mut parts, position)
+        };
+        self.note_write(result.map(|()| self.len - self.written));
+    }
+
+    fn note_write(&mut self, result: io::Result<usize>) {
+        match result {
+            Ok(bytes) => self.written += bytes,
+            Err(error) => self.error = Some(error),
+        }
     }
 
     /// Performs the job. Blocking steps (opening, rolling, index pages) run on the blocking pool. When the disk is
@@ -347,14 +408,19 @@ impl WriteJob {
             }
         }
         let Some(file) = &self.file else { return Err(io::Error::other("the segment is not open")) };
-        let Some(health) = &self.health else { return file.write_vectored(self.parts(), self.position).await };
-        let (mut rest, mut position) = (self.parts().into_iter().peekable(), self.position);
+        let (mut parts, mut skipped) = (self.parts(), self.written);
+        for part in &mut parts {
+            let done = skipped.min(part.len());
+            part.advance(done);
+            skipped -= done;
+        }
+        let mut rest = parts.into_iter().filter(|part| !part.is_empty()).peekable();
         while rest.peek().is_some() {
             let mut len = 0;
             let part = std::iter::from_fn(|| rest.next_if(|_| len <= PART_BYTES).inspect(|it| len += it.len()));
-            file.write_vectored(Vec::from_iter(part), position).await?;
-            position += len as u64;
-            health.note_written();
+            file.write_vectored(Vec::from_iter(part), self.position + self.written as u64).await?;
+            self.written += len;
+            self.health.iter().for_each(DirHealth::note_written);
         }
         Ok(())
     }

@@ -92,21 +92,6 @@ impl RemoteWaker {
         Self { waker: cx.waker().clone(), home }
     }
 
-    /// Wakes the tasks as they come, but a parked core only after its last one in a row.
-    pub(crate) fn fire_all(wakers: impl Iterator<Item = Self>) {
-        let mut last: Option<Arc<Doorbell>> = None;
-        for Self { waker, home } in wakers {
-            let Some(home) = home else {
-                waker.wake();
-                continue;
-            };
-            home.post(waker);
-            last.filter(|last| !Arc::ptr_eq(last, &home)).inspect(|last| last.end_park());
-            last = Some(home);
-        }
-        last.inspect(|last| last.end_park());
-    }
-
     /// Wakes the task.
     pub(crate) fn fire(self) {
         match self.home {

@@ -5,9 +5,9 @@
 
 use super::{File, OpenMode};
 use crate::buffer::Buffer;
+use crate::errno;
 use crate::file::descriptor::Descriptor;
 use crate::reactor::{Core, FileCall, Keep, SendParts};
-use crate::{AppendPath, clock, errno};
 use bytes::Bytes;
 use std::io;
 use std::path::Path;
@@ -159,7 +159,7 @@ impl DurableFile {
         crate::fault::check(&self.file.0.path, crate::fault::Op::Write)?;
         if let Some(core) = Core::try_with(Clone::clone).filter(|_| !self.file.device().is_isolated()) {
             // Updating the file's time can wait for the file system's journal, like an append on the core.
-            let off_core = self.file.device().path(clock::mono()) == AppendPath::Worker;
+            let off_core = self.file.is_slow();
             let parts = SendParts::new(vec![bytes.clone()]);
             let write = FileCall::Write { vectors: parts.iovecs().as_ptr(), count: 1, position, off_core };
             match errno::of(self.file.by_ring(&core, write, Keep::Parts(parts)).await.0) {

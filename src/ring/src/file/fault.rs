@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 /// What fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op {
-    /// Appends: `write_vectored`.
+    /// Appends on a core or on the threads of the disk.
     Write,
     /// fsync and fdatasync, of directories too.
     Sync,

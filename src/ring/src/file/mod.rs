@@ -2,6 +2,7 @@
 
 pub mod append;
 pub(crate) mod descriptor;
+mod disk_state;
 mod durable;
 #[cfg(any(test, feature = "test-support"))]
 pub mod fault;
@@ -9,7 +10,7 @@ mod locked_reads;
 mod read;
 mod read_failures;
 mod recent_writes;
-mod stuck_writes;
+mod ring_appends;
 pub mod watchdog;
 mod write;
 
@@ -22,9 +23,12 @@ use crate::cold::chunks::ColdChunks;
 use crate::file::descriptor::Descriptor;
 use crate::file::read_failures::ReadCheck;
 use crate::runtime::Disk;
+pub use crate::uring::RING_APPENDS_MAX;
+pub use disk_state::take_disk_activity;
 pub use durable::{BLOCK_BYTES, Blocks, DurableFile, DurableWriteError};
 use nix::sys::statfs;
 use recent_writes::FileTail;
+pub use ring_appends::{Append, append_in_ring, try_ring_appends};
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::MetadataExt;
@@ -32,7 +36,6 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
-pub use stuck_writes::take_disk_activity;
 
 /// `RWF_DONTCACHE` (Linux 6.14): what had to be read from the disk does not stay in the page cache; what is written goes
 /// to the device at once.
@@ -135,7 +138,7 @@ impl Inner {
 impl Drop for Inner {
     fn drop(&mut self) {
         if let Descriptor::Real(file) = &self.file
-            && self.device.is_local()
+            && self.device.is_local
             && Core::try_with(|_| ()).is_some()
             && file.metadata().is_ok_and(|it| {
                 it.nlink() == 0
@@ -291,7 +294,7 @@ impl File {
         errno::of_sync(super::fault::check(&self.0.path, super::fault::Op::Sync))?;
         let (device, sync) = (&self.0.device, || self.0.file.sync_data());
         errno::of_sync(if device.writes_wait_for_syncs {
-            device.stuck_writes.track_sync(crate::clock::mono(), sync)
+            device.state.track(crate::clock::mono().plus(disk_state::SYNC_ALLOWANCE), None, sync)
         } else {
             sync()
         })

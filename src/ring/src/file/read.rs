@@ -79,8 +79,7 @@ impl File {
             let uncached = uncached && self.0.device.uncached_reads();
             let flags = if uncached { RWF_DONTCACHE } else { 0 };
             // The ring would retry such a read on the core and wait there, or use a worker that other disks need.
-            let may_block =
-                self.may_be_locked() || self.0.device.is_isolated() || self.0.device.is_slow(crate::clock::mono());
+            let may_block = self.may_be_locked() || self.0.device.is_isolated() || self.is_slow();
             let mut from_ring = None;
             // Only a read that leaves the core occupies one of the ring's workers.
             let permit = off_core.then(|| self.disk().ring_permit());

@@ -3,7 +3,6 @@
 
 use crate::buffer::Buffer;
 use std::cell::RefCell;
-use std::io::IoSlice;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// What a core keeps. It is allocated with the first append that has a reader on that core.
@@ -53,7 +52,7 @@ fn this_core() -> usize {
 }
 
 impl RecentWrites {
-    fn push(&mut self, write: Write, parts: &[IoSlice<'_>]) -> u64 {
+    fn push<'a>(&mut self, write: Write, parts: impl Iterator<Item = &'a [u8]>) -> u64 {
         if self.bytes.is_empty() {
             (self.bytes, self.writes) = (vec![0; CAPACITY_BYTES], vec![Write::default(); WRITES_MAX]);
         }
@@ -96,9 +95,8 @@ impl FileTail {
         Self { id: NEXT_ID.fetch_add(1, Relaxed), last_write: AtomicU64::new(NONE), reader: AtomicUsize::new(0) }
     }
 
-    /// `parts` are about to be written at `position`. If that fails, call [`Self::forget`].
-    pub(super) fn record(&self, position: u64, parts: &[IoSlice<'_>]) {
-        let len = parts.iter().map(|part| part.len()).sum();
+    /// `parts`, which have `len` bytes, were written at `position`.
+    pub(super) fn record<'a>(&self, position: u64, len: usize, parts: impl Iterator<Item = &'a [u8]>) {
         if len > WRITE_BYTES_MAX || self.reader.load(Relaxed) != this_core() {
             return self.forget();
         }
@@ -139,10 +137,10 @@ mod tests {
     #[test]
     fn only_a_file_with_a_reader_on_this_core_is_kept() {
         let tail = FileTail::new();
-        tail.record(0, &[IoSlice::new(b"one")]);
+        tail.record(0, 3, [&b"one"[..]].into_iter());
         assert_eq!(read(&tail, 0, 3), None);
-        tail.record(3, &[IoSlice::new(b"t"), IoSlice::new(b"wo")]);
-        tail.record(6, &[IoSlice::new(b"three")]);
+        tail.record(3, 3, [&b"t"[..], b"wo"].into_iter());
+        tail.record(6, 5, [&b"three"[..]].into_iter());
         assert_eq!(read(&tail, 4, 5).as_deref(), Some(&b"wothr"[..]));
         assert_eq!((read(&tail, 2, 3), read(&tail, 6, 6)), (None, None));
         std::thread::scope(|scope| drop(scope.spawn(|| assert_eq!(read(&tail, 6, 5), None))));
@@ -164,7 +162,7 @@ mod tests {
                 1..10 => {
                     let len_max = if step / 10_000 % 2 == 0 { 50 } else { [3_000, 30_000][step % 7 / 6] };
                     let bytes: Vec<u8> = (0..random.random_range(1..len_max)).map(|at| (at + step) as u8).collect();
-                    tail.record(content.len() as u64, &[IoSlice::new(&bytes)]);
+                    tail.record(content.len() as u64, bytes.len(), [&bytes[..]].into_iter());
                     content.extend(bytes);
                 }
                 _ => {

@@ -1,5 +1,4 @@
 use super::*;
-use crate::AppendPath;
 use crate::buffer::Buffer;
 use crate::runtime::on_each_backend;
 use bytes::Bytes;
@@ -7,13 +6,17 @@ use bytes::Bytes;
 impl File {
     /// The same file on a device of which nothing is known yet.
     pub(crate) fn on_device_of_its_own(self) -> Self {
-        self.on_device(Device::with_path(AppendPath::Plain))
+        self.on_device(Device::new(&FsKind::Tmpfs))
     }
 
     fn on_device(mut self, device: Device) -> Self {
         Arc::get_mut(&mut self.0).unwrap().device = Arc::new(device);
         self
     }
+}
+
+fn remote_device() -> Device {
+    Device::new(&FsKind::Other("nfs".into()))
 }
 
 fn new_file() -> (tempfile::TempDir, File) {
@@ -37,14 +40,13 @@ fn parts_are_written_one_behind_the_other_and_read_back() {
 #[test]
 fn the_worker_and_the_plain_path_write_the_same() {
     on_each_backend(async || {
-        for path in [AppendPath::Worker, AppendPath::Plain] {
+        for device in [remote_device(), Device::new(&FsKind::Tmpfs)] {
             let (_dir, file) = new_file();
-            let device = Device::with_path(path);
             let file = file.on_device(device);
             file.write_vectored(vec![Bytes::from_static(b"one "), Bytes::new(), Bytes::from_static(b"two")], 0)
                 .await
                 .unwrap();
-            assert_eq!(&file.read(0, 100).await.unwrap()[..], b"one two", "{path:?}");
+            assert_eq!(&file.read(0, 100).await.unwrap()[..], b"one two");
             file.fdatasync().await.unwrap();
         }
     });
@@ -57,13 +59,12 @@ fn a_write_is_tried_at_once_only_where_one_call_on_the_core_can_do_it() {
     let parts = [IoSlice::new(b"one "), IoSlice::new(b""), IoSlice::new(b"two")];
     let (dir, file) = new_file();
     let file = file.on_device_of_its_own();
-    assert!(file.try_write_vectored(&[IoSlice::new(b"x"); crate::reactor::IOVECS_MAX + 1], 0).is_none());
     fault::inject(dir.path(), Op::Write, libc::ENOSPC, 1);
-    assert!(errno::is_disk_full(&file.try_write_vectored(&parts, 0).unwrap().unwrap_err()));
-    file.try_write_vectored(&parts, 0).unwrap().unwrap();
+    assert!(errno::is_disk_full(&file.try_write_vectored(&parts, 0).unwrap_err()));
+    assert_eq!(file.try_write_vectored(&parts, 0).unwrap(), 7);
 
-    let file = file.on_device(Device::with_path(AppendPath::Worker));
-    assert!(file.try_write_vectored(&parts, 7).is_none());
+    let file = file.on_device(remote_device());
+    assert_eq!(file.try_write_vectored(&parts, 7).unwrap(), 0);
     assert_eq!(std::fs::read(dir.path().join("f")).unwrap(), b"one two");
 }
 
@@ -72,7 +73,7 @@ fn where_the_kernel_can_make_no_worker_thread_the_same_is_done_plainly() {
     use crate::fault::{self, Op};
     on_each_backend(async || {
         let (dir, file) = new_file();
-        let file = file.on_device(Device::with_path(AppendPath::Worker));
+        let file = file.on_device(remote_device());
         fault::inject(dir.path(), Op::Ring, libc::ECANCELED, 2);
         file.write_vectored(vec![Bytes::from_static(b"one "), Bytes::from_static(b"two")], 0).await.unwrap();
         file.fdatasync().await.unwrap();
@@ -87,7 +88,7 @@ fn no_append_goes_to_the_rings_workers() {
     use crate::fault::{self, Op};
     on_each_backend(async || {
         let (dir, file) = new_file();
-        let file = file.on_device(Device::with_path(AppendPath::Worker));
+        let file = file.on_device(remote_device());
         fault::inject(dir.path(), Op::Ring, libc::EIO, 1);
         file.write_vectored(vec![Bytes::from_static(b"one")], 0).await.unwrap();
         assert_eq!(std::fs::read(dir.path().join("f")).unwrap(), b"one");
@@ -154,11 +155,11 @@ fn files_work_without_a_runtime_too() {
 fn a_slow_device_is_written_and_read_by_the_threads_of_its_disk() {
     use crate::fault::{self, Op};
     on_each_backend(async || {
-        let ((dir, file), device) = (new_file(), Device::with_path(AppendPath::Plain));
-        device.probing_writes.store(1, Ordering::Relaxed);
+        let ((dir, file), device) = (new_file(), Device::new(&FsKind::Tmpfs));
+        device.state.write_took(crate::clock::mono(), crate::clock::mono().plus_ms(3_600_000), || true);
         let file = file.on_device(device);
         fault::inject(dir.path(), Op::Ring, libc::EIO, 2);
-        assert!(file.try_write_vectored(&[io::IoSlice::new(b"abc")], 0).is_none());
+        assert_eq!(file.try_write_vectored(&[io::IoSlice::new(b"abc")], 0).unwrap(), 0);
         file.write_vectored(vec![Bytes::from_static(b"abc")], 0).await.unwrap();
         assert_eq!(file.read(1, 10).await.unwrap(), &b"bc"[..]);
         assert_eq!(file.0.worker_writes.load(Ordering::Relaxed), 0);

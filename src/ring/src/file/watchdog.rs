@@ -1,51 +1,17 @@
 //! Notices a core that an append blocks, as a frozen file system does. It has a thread of its own, since any core may be blocked.
 
+use super::disk_state::oldest_core_write;
 use crate::sim;
 use nix::sys::socket::{self, Shutdown, SockaddrStorage, sockopt};
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-
-/// Counts a thread's writes in the upper half. The lower half is the descriptor plus one during a write, else zero.
-#[derive(Default)]
-#[repr(align(128))]
-struct Writes(AtomicU64);
-
-/// The descriptor in a value of [`Writes`]; `None` between writes.
-fn written_descriptor(state: u64) -> Option<u32> {
-    (state as u32).checked_sub(1)
-}
-
-/// Of every thread that has written. These are the cores, which live as long as the process.
-static THREADS: Mutex<Vec<Arc<Writes>>> = Mutex::new(Vec::new());
-
-thread_local! {
-    static WRITES: Arc<Writes> = {
-        let writes = Arc::<Writes>::default();
-        THREADS.lock().unwrap_or_else(PoisonError::into_inner).push(writes.clone());
-        writes
-    };
-}
-
-/// Runs `write`, which may wait for the disk of `fd` on this thread.
-pub(crate) fn watched<T>(fd: RawFd, write: impl FnOnce() -> T) -> T {
-    WRITES.with(|writes| {
-        let count = writes.0.load(Relaxed).wrapping_add(1 << 32);
-        writes.0.store(count | (u64::from(fd.unsigned_abs()) + 1), Relaxed);
-        let result = write();
-        writes.0.store(count, Relaxed);
-        result
-    })
-}
 
 /// Whether a core is in a write now, which may block it. False in the simulation.
 pub fn is_any_core_writing() -> bool {
-    let is_writing = |writes: &Arc<Writes>| written_descriptor(writes.0.load(Relaxed)).is_some();
-    !sim::is_active() && THREADS.lock().unwrap_or_else(PoisonError::into_inner).iter().any(is_writing)
+    !sim::is_active() && oldest_core_write().is_some()
 }
 
 /// Ends its thread when it is dropped.
@@ -67,15 +33,18 @@ impl Watchdog {
         let (pauses, orders) = mpsc::channel::<mpsc::Receiver<()>>();
         let watch = move || {
             crate::process::cores::run_anywhere_or_on(&[], 0);
-            let mut seen = Vec::new();
+            // Time is counted in looks, so a pause of the whole process blames no disk.
+            let (mut seen, mut looks) = (None, 0_u32);
             loop {
                 match orders.recv_timeout(interval) {
                     Ok(pause) => _ = pause.recv(),
                     Err(RecvTimeoutError::Timeout) => {}
                     Err(RecvTimeoutError::Disconnected) => return,
                 }
-                let blocked = longest_write(&mut seen).filter(|(_, looks)| *looks >= limit);
-                on_look(blocked.map(|(fd, _)| std::fs::read_link(format!("/proc/self/fd/{fd}")).unwrap_or_default()));
+                let write = oldest_core_write();
+                looks = if std::mem::replace(&mut seen, write) == write { looks.saturating_add(1) } else { 0 };
+                let blocked = write.filter(|_| looks >= limit);
+                on_look(blocked.map(|(_, fd)| std::fs::read_link(format!("/proc/self/fd/{fd}")).unwrap_or_default()));
             }
         };
         if !sim::is_active() {
@@ -88,17 +57,6 @@ impl Watchdog {
     pub fn pause_until(&self, end: mpsc::Receiver<()>) {
         _ = self.pauses.send(end);
     }
-}
-
-/// The descriptor of the write that has been seen most often, and how often again. `seen` is kept between the calls.
-fn longest_write(seen: &mut Vec<(u64, u32)>) -> Option<(u32, u32)> {
-    let threads = THREADS.lock().unwrap_or_else(PoisonError::into_inner);
-    seen.resize(threads.len(), (0, 0));
-    for (writes, (state, looks)) in threads.iter().zip(seen.iter_mut()) {
-        let now = writes.0.load(Relaxed);
-        *looks = if std::mem::replace(state, now) == now { looks.saturating_add(1) } else { 0 };
-    }
-    seen.iter().filter_map(|(state, looks)| Some((written_descriptor(*state)?, *looks))).max_by_key(|(_, looks)| *looks)
 }
 
 /// Shuts down the connections that were accepted on these ports, on whichever core they are. Their cores close them.

@@ -1,14 +1,13 @@
 //! Appends and syncs that do not block the core.
 
 use super::File;
-use super::append::SLOW_WRITE;
+use super::disk_state::SLOW_WRITE;
 use crate::clock;
 use crate::errno;
 use crate::file::descriptor::Descriptor;
 use crate::process::limits;
 use crate::reactor::{Core, FileCall, IOVECS_MAX, Keep, SendParts};
-use crate::runtime::{Blocking, Disk};
-use crate::watchdog;
+use crate::runtime::Disk;
 use bytes::Bytes;
 use corelog_base::Instant;
 use smallvec::SmallVec;
@@ -42,117 +41,113 @@ fn io_slices(parts: &[Bytes]) -> SmallVec<IoSlice<'_>, 8> {
 }
 
 impl File {
-    /// [`Self::write_vectored`] with one system call on the core. `None` where the write has to leave the core, or was
-    /// short: the caller then passes all parts to that method.
-    pub fn try_write_vectored(&self, parts: &[IoSlice<'_>], pos: u64) -> Option<io::Result<()>> {
-        if matches!(self.0.file, Descriptor::Simulated(_)) || parts.len() > IOVECS_MAX {
-            return None;
-        }
-        let (begun, len) = (clock::mono(), parts.iter().map(|part| part.len()).sum::<usize>());
-        if self.0.device.needs_worker(begun, len) {
-            return None;
-        }
-        #[cfg(any(test, feature = "test-support"))]
-        if let Err(e) = crate::fault::check(&self.0.path, crate::fault::Op::Write) {
-            return Some(Err(e));
-        }
-        self.0.tail.record(pos, parts);
-        match self.timed_write(parts, pos, begun) {
-            Ok(written) if written == len => Some(Ok(())),
-            incomplete => {
-                self.0.tail.forget();
-                incomplete.err().filter(|e| !errno::is_passing(e)).map(Err)
-            }
+    /// Whether its device is slow now. Each write then needs a thread of its own, so that it waits for no other.
+    pub fn is_slow(&self) -> bool {
+        self.0.device.state.is_slow(clock::mono())
+    }
+
+    /// `parts`, which have `len` bytes, were appended at `pos`. A reader on this core may get them without a system call.
+    #[inline]
+    pub fn note_appended<'a>(&self, pos: u64, len: usize, parts: impl Iterator<Item = &'a [u8]>) {
+        if matches!(self.0.file, Descriptor::Real(_)) {
+            self.0.tail.record(pos, len, parts);
         }
     }
 
-    /// Writes all of `parts` at `pos`, one behind the other, on the path chosen for the device ([`AppendPath`](crate::AppendPath)).
-    /// Short writes, EINTR and EAGAIN are continued.
+    /// Tries one system call on the core. Returns the bytes that it has written, and zero where the write has to leave the core.
+    ///
+    /// # Errors
+    /// As those of [`Self::write_vectored`].
+    pub fn try_write_vectored(&self, parts: &[IoSlice<'_>], pos: u64) -> io::Result<usize> {
+        let (begun, len) = (clock::mono(), parts.iter().map(|part| part.len()).sum::<usize>());
+        if matches!(self.0.file, Descriptor::Simulated(_)) || self.0.device.needs_worker(begun, len) {
+            return Ok(0);
+        }
+        self.timed_on_core(begun, || self.write_once(parts, pos, begun))
+    }
+
+    /// Writes all of `parts` at `pos`, one behind the other: on the core where that is allowed, else on the disk's threads.
     ///
     /// # Errors
     /// Of the write; some of the bytes may have been written. [`errno::is_disk_full`] tells a full disk.
-    pub async fn write_vectored(&self, parts: Vec<Bytes>, pos: u64) -> io::Result<()> {
-        #[cfg(any(test, feature = "test-support"))]
-        crate::fault::check(&self.0.path, crate::fault::Op::Write)?;
+    pub async fn write_vectored(&self, mut parts: Vec<Bytes>, pos: u64) -> io::Result<()> {
         if let Descriptor::Simulated(file) = &self.0.file {
             file.wait_if_busy().await;
-            return file.write_at(&parts.concat(), pos);
         }
-        self.0.tail.record(pos, &io_slices(&parts));
-        self.write_parts(parts, pos).await.inspect_err(|_| self.0.tail.forget())
-    }
-
-    async fn write_parts(&self, mut parts: Vec<Bytes>, mut pos: u64) -> io::Result<()> {
-        parts.retain(|part| !part.is_empty());
-        while !parts.is_empty() {
-            let begun = clock::mono();
-            let len = parts.iter().map(Bytes::len).sum();
-            let result = if Core::try_with(|_| ()).is_some() && self.0.device.needs_worker(begun, len) {
-                self.write_on_worker(parts.clone(), pos).await
-            } else {
-                self.timed_write(&io_slices(&parts), pos, begun)
-            };
-            let done = match result {
-                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(done) => done,
-                Err(e) if errno::is_passing(&e) => 0,
-                Err(e) => return Err(e),
-            };
-            pos += done as u64;
-            SendParts::skip(&mut parts, done);
+        if Core::try_with(|_| ()).is_none() || matches!(self.0.file, Descriptor::Simulated(_)) {
+            return self.write_blocking(&mut io_slices(&parts), pos);
+        }
+        let done = self.try_write_vectored(&io_slices(&parts), pos)?;
+        SendParts::skip(&mut parts, done);
+        if !parts.is_empty() {
+            let file = self.clone();
+            self.disk().run_append(move || file.write_blocking(&mut io_slices(&parts), pos + done as u64)).await?;
         }
         Ok(())
     }
 
-    /// A write on the disk's threads. Its duration tells the device whether the next ones may return to the core.
-    fn write_on_worker(&self, parts: Vec<Bytes>, pos: u64) -> Blocking<io::Result<usize>> {
-        let (file, probes) = (self.clone(), u64::from(self.0.device.was_slow_lately(clock::mono())));
-        self.0.device.probing_writes.fetch_add(probes, Ordering::Relaxed);
-        self.0.worker_writes.fetch_add(1, Ordering::SeqCst);
-        let len = parts.iter().map(Bytes::len).sum();
-        let write = move || {
-            file.wait_for_core_reads();
-            let begun = clock::mono();
-            let before = file.0.device.is_watched(begun).then(|| (limits::thread_waits(), clock::cpu_of_this_thread()));
-            let result = file.reserve_and_write(&io_slices(&parts), pos, begun);
-            let ended = clock::mono();
-            file.0.device.plain_write_took(begun, ended, || {
-                let (waits, cpu_ns) = before?;
-                let cpu = Duration::from_nanos(clock::cpu_of_this_thread().saturating_sub(cpu_ns));
-                Some(limits::thread_waits() != waits && ended.since(begun) > cpu + SLOW_WRITE)
-            });
-            file.0.worker_writes.fetch_sub(1, Ordering::Relaxed);
-            file.0.device.probing_writes.fetch_sub(probes, Ordering::Relaxed);
-            result
-        };
-        // On a slow disk each write of a batch would wait for those before it.
-        if self.0.device.is_slow(clock::mono()) {
-            self.disk().run_append(write)
-        } else {
-            self.disk().run_write(len, write)
+    /// [`Self::write_vectored`] for the disk's threads. Its duration tells the device whether the next ones may return to a core.
+    ///
+    /// # Errors
+    /// As those of [`Self::write_vectored`].
+    pub fn write_blocking(&self, mut parts: &mut [IoSlice<'_>], mut pos: u64) -> io::Result<()> {
+        if let Descriptor::Simulated(file) = &self.0.file {
+            return file.write_at(&Vec::from_iter(parts.iter().flat_map(|part| part.iter().copied())), pos);
         }
-    }
-
-    fn reserve_and_write(&self, parts: &[IoSlice<'_>], pos: u64, begun: Instant) -> io::Result<usize> {
-        self.cold_chunks().just_written.note_append(pos, begun);
-        self.0.device.stuck_writes.track(begun, || {
-            if self.0.device.reserves_blocks {
-                self.reserve_ahead(pos, parts.iter().map(|part| part.len()).sum());
+        self.0.worker_writes.fetch_add(1, Ordering::SeqCst);
+        self.wait_for_core_reads();
+        let (state, begun) = (&self.0.device.state, clock::mono());
+        let before = state.is_watched(begun).then(|| (limits::thread_waits(), clock::cpu_of_this_thread()));
+        let result = state.track(begun, None, || {
+            IoSlice::advance_slices(&mut parts, 0);
+            while !parts.is_empty() {
+                let done = self.write_once(parts, pos, begun)?;
+                IoSlice::advance_slices(&mut parts, done);
+                pos += done as u64;
             }
-            self.plain_write(parts, pos)
-        })
+            Ok(())
+        });
+        let ended = clock::mono();
+        state.write_took(begun, ended, || {
+            before.is_some_and(|(waits, cpu_ns)| {
+                let cpu = Duration::from_nanos(clock::cpu_of_this_thread().saturating_sub(cpu_ns));
+                limits::thread_waits() != waits && ended.since(begun) > cpu + SLOW_WRITE
+            })
+        });
+        self.0.worker_writes.fetch_sub(1, Ordering::Relaxed);
+        result
     }
 
-    /// A write on the core. Its duration tells the device whether the next ones have to leave the core.
-    fn timed_write(&self, parts: &[IoSlice<'_>], pos: u64, begun: Instant) -> io::Result<usize> {
-        let waits = self.0.device.is_watched(begun).then(|| waits_before_write(begun));
-        let result = watchdog::watched(self.fd(), || self.reserve_and_write(parts, pos, begun));
-        let waited = || waits.map(|before| limits::thread_waits() != before);
+    /// Runs `write` on a core. Its duration tells the device whether the next ones have to leave the core.
+    pub(super) fn timed_on_core<T>(&self, begun: Instant, write: impl FnOnce() -> T) -> T {
+        // It may take long: who waits for this core's turn to end does not wait for it.
+        Core::try_with(|core| core.ring_others());
+        let state = &self.0.device.state;
+        let waits = state.is_watched(begun).then(|| waits_before_write(begun));
+        let result = state.track(begun, Some(self.fd()), write);
         let ended = clock::mono();
         clock::note_io(ended);
-        self.0.device.plain_write_took(begun, ended, waited);
+        state.write_took(begun, ended, || waits.is_some_and(|before| limits::thread_waits() != before));
         LAST_WRITE.set(waits.filter(|_| ended.since(begun) < WITHOUT_WAIT).map(|waits| (ended, waits)));
         result
+    }
+
+    /// One `pwritev`, which may be short. Zero if it was interrupted.
+    fn write_once(&self, parts: &[IoSlice<'_>], pos: u64, now: Instant) -> io::Result<usize> {
+        #[cfg(any(test, feature = "test-support"))]
+        crate::fault::check(&self.0.path, crate::fault::Op::Write)?;
+        self.cold_chunks().just_written.note_append(pos, now);
+        let len = parts.iter().map(|part| part.len()).sum();
+        if self.0.device.reserves_blocks {
+            self.reserve_ahead(pos, len);
+        }
+        let count = parts.len().min(IOVECS_MAX) as i32;
+        // SAFETY: an `IoSlice` has the layout of an `iovec`, and `parts` outlives the call.
+        match errno::of_call(unsafe { libc::pwritev(self.fd(), parts.as_ptr().cast(), count, pos as i64) }) {
+            Ok(0) if len > 0 => Err(io::ErrorKind::WriteZero.into()),
+            Err(error) if errno::is_passing(&error) => Ok(0),
+            result => result,
+        }
     }
 
     /// Before an append of `len` bytes at `pos`: sees to it that its blocks are reserved.
@@ -165,15 +160,6 @@ impl File {
         // Where that fails (a full disk) the write itself decides, and no more is tried.
         let reserved = self.preallocate(pos, len as u64 + ahead).map_or(u64::MAX, |_| end + ahead);
         self.0.reserved_to.store(reserved, Ordering::Relaxed);
-    }
-
-    fn plain_write(&self, parts: &[IoSlice<'_>], pos: u64) -> io::Result<usize> {
-        // It may take long: who waits for this core's turn to end does not wait for it.
-        Core::try_with(|core| core.ring_others());
-        let count = parts.len().min(IOVECS_MAX) as i32;
-        // SAFETY: an `IoSlice` has the layout of an `iovec`, and `parts` outlives the call.
-        let n = unsafe { libc::pwritev(self.fd(), parts.as_ptr().cast(), count, pos as i64) };
-        errno::of_call(n)
     }
 
     /// `fdatasync` through the ring or on the disk's threads: the shard goes on meanwhile.

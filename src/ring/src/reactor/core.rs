@@ -11,7 +11,6 @@ use crate::runtime::activity::Activity;
 use crate::runtime::packing::Place;
 use crate::runtime::timer::Timers;
 use crate::runtime::turns::Turns;
-use crate::runtime::write_batches::WriteBatches;
 use crate::stats::CoreStats;
 use crate::{Backend, epoll, uring};
 use corelog_base::Instant;
@@ -46,7 +45,6 @@ pub(crate) struct Core {
     pub(crate) doorbell: Arc<Doorbell>,
     /// Cores for which this one has something; if they are parked they are woken with the next turn.
     to_ring: RefCell<Vec<Arc<Doorbell>>>,
-    pub(crate) write_batches: WriteBatches,
     pub(crate) config: RingConfig,
     pub(crate) buffers: ReceiveBuffers,
     pub(crate) buffer_pool: Arc<BufferPool>,
@@ -87,7 +85,6 @@ impl Core {
             timers: RefCell::default(),
             doorbell,
             to_ring: RefCell::default(),
-            write_batches: WriteBatches::default(),
             config,
             buffers,
             buffer_pool: BufferPool::new(config.idle_buffer_bytes_max),
@@ -163,9 +160,8 @@ impl Core {
         }
     }
 
-    /// Wakes the cores and the disks' threads for which there is something.
+    /// Wakes the cores for which there is something.
     pub(crate) fn ring_others(&self) {
-        self.write_batches.start_all();
         for bell in self.to_ring.borrow_mut().drain(..) {
             bell.end_park();
         }

@@ -6,8 +6,7 @@
 //!   An [isolated](crate::append::isolate_disks) disk occupies none.
 
 use super::disk_use::note_disk_use;
-use super::pool::{Blocking, Group, Groups, Pool, run_on};
-use super::write_batches;
+use super::pool::{Blocking, DISKS, Group, Groups, Pool, run_on};
 use crate::sim;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -18,8 +17,6 @@ const RING_CALLS_MAX: usize = 3;
 
 /// The list only grows, so a look-up takes no lock.
 static FIRST: OnceLock<Box<Entry>> = OnceLock::new();
-/// The entries that are not inside an earlier one.
-static DISKS: AtomicUsize = AtomicUsize::new(0);
 
 struct Entry {
     dir: PathBuf,
@@ -55,7 +52,9 @@ impl Disk {
         if !sim::is_active() && entries().all(|entry| entry.dir != dir) {
             DISKS.fetch_add(usize::from(Self::of(dir).groups.is_none()), Relaxed);
             let end = entries().last().map_or(&FIRST, |last| &last.next);
-            end.get_or_init(|| Box::new(Entry { dir: dir.to_owned(), groups: Groups::new(), next: OnceLock::new() }));
+            end.get_or_init(|| {
+                Box::new(Entry { dir: dir.to_owned(), groups: Groups::new(true), next: OnceLock::new() })
+            });
         }
     }
 
@@ -101,15 +100,6 @@ impl Disk {
     /// For work that a producer waits for.
     pub fn run_append<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
         run_on(&self.group().appends, job)
-    }
-
-    /// [`Self::run_append`] for a write of `len` bytes. The small writes of a core's turn share one thread.
-    pub(crate) fn run_write<T: Send + 'static>(
-        self,
-        len: usize,
-        job: impl FnOnce() -> T + Send + 'static,
-    ) -> Blocking<T> {
-        write_batches::add(&self.group().appends, len, job)
     }
 
     /// For work that a consumer waits for.

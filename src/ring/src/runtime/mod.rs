@@ -13,7 +13,6 @@ mod task;
 mod threads;
 pub(crate) mod timer;
 pub(crate) mod turns;
-pub(crate) mod write_batches;
 
 use super::reactor::Core;
 use super::{process, sim};
@@ -55,6 +54,11 @@ pub fn load_of(index: usize) -> Option<f64> {
 /// The CPU time that the calling core has used.
 pub fn cpu_time() -> Duration {
     Duration::from_nanos(if sim::is_active() { sim::cpu_nanos() } else { super::clock::cpu_of_this_thread() })
+}
+
+/// How long the calling core has been runnable while other threads had its CPU. Reads procfs.
+pub fn cpu_wait_time() -> Duration {
+    if sim::is_active() { Duration::ZERO } else { super::clock::cpu_wait_of_this_thread().unwrap_or_default() }
 }
 
 #[cfg(test)]

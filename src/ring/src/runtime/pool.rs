@@ -19,6 +19,10 @@ use std::time::Duration;
 
 /// The threads of one pool; further jobs queue.
 pub const THREADS_MAX: usize = 16;
+/// The pools of one kind divide so many threads among all disks and groups ...
+const THREADS_PER_KIND: usize = 64;
+/// ... but each keeps so many, because a job that hangs takes one.
+const THREADS_MIN: usize = 4;
 const SHARDS_PER_GROUP: usize = 8;
 /// Beyond 512 shards the groups get larger.
 const GROUPS_MAX: usize = 64;
@@ -47,6 +51,8 @@ pub(super) struct Pool {
     /// Its threads run only when the cores have nothing better to do.
     gives_way: bool,
     threads_max: usize,
+    /// It is also limited by [`threads_per_disk_pool`].
+    is_of_disk: bool,
 }
 
 /// The pools of one group of shards. Each kind of job has its own, so that it never queues behind another kind.
@@ -75,7 +81,11 @@ pub(super) struct Group {
 }
 
 /// The pools of all groups: of one [`super::Disk`], or of the process.
-pub(super) struct Groups([OnceLock<Box<Group>>; GROUPS_MAX + 1]);
+pub(super) struct Groups([OnceLock<Box<Group>>; GROUPS_MAX + 1], bool);
+
+/// The registered directories that are not inside an earlier one.
+pub(super) static DISKS: AtomicUsize = AtomicUsize::new(0);
+static SHARD_GROUPS: AtomicUsize = AtomicUsize::new(1);
 
 thread_local! {
     /// The index of this thread's group, and the number of groups. The default is the first group.
@@ -89,6 +99,7 @@ thread_local! {
 /// Makes the calling thread use the pools of shard `index` of `shards`.
 pub(super) fn join_group(index: usize, shards: usize) {
     GROUP.set((index / SHARDS_PER_GROUP % GROUPS_MAX, shards.div_ceil(SHARDS_PER_GROUP).clamp(1, GROUPS_MAX)));
+    SHARD_GROUPS.fetch_max(GROUP.get().1, Relaxed);
 }
 
 /// Makes the calling thread use pools that no shard uses, so that the logins and name lookups of the quorum and of
@@ -113,14 +124,14 @@ impl Group {
     }
 
     pub fn current() -> &'static Self {
-        static GROUPS: Groups = Groups::new();
+        static GROUPS: Groups = Groups::new(false);
         GROUPS.current()
     }
 }
 
 impl Groups {
-    pub const fn new() -> Self {
-        Self([const { OnceLock::new() }; GROUPS_MAX + 1])
+    pub const fn new(is_of_disk: bool) -> Self {
+        Self([const { OnceLock::new() }; GROUPS_MAX + 1], is_of_disk)
     }
 
     pub fn is_busy(&self) -> bool {
@@ -134,26 +145,35 @@ impl Groups {
     /// For one of `disks` disks. Together they use as many groups as the shards have, but at least one each.
     pub fn divided_by(&self, disks: usize) -> &Group {
         let (index, groups) = GROUP.get();
-        let index = if index == CONTROL_GROUP { index } else { index % (groups / disks.max(1)).max(1) };
+        let index = if index == CONTROL_GROUP { index } else { index % groups_per_disk(groups, disks) };
         self.0[index].get_or_init(|| {
+            let pool = || Pool { is_of_disk: self.1, ..Pool::new(THREADS_MAX) };
             let request_threads = request_threads(limits::part_of_memory(groups));
             Box::new(Group {
-                general: Pool::new(THREADS_MAX),
-                appends: Pool::new(THREADS_MAX),
-                awaited: Pool::new(THREADS_MAX),
-                opens: Pool::new(THREADS_MAX),
-                background: Pool { gives_way: true, ..Pool::new(THREADS_MAX) },
+                general: pool(),
+                appends: pool(),
+                awaited: pool(),
+                opens: pool(),
+                background: Pool { gives_way: true, ..pool() },
                 requests: Pool::new(request_threads),
                 client_jobs: ClientJobs::new(request_threads),
-                reads: Pool::new(THREADS_MAX),
-                lookups: Pool::new(THREADS_MAX),
-                files: Pool::new(THREADS_MAX),
+                reads: pool(),
+                lookups: pool(),
+                files: pool(),
                 deletions: Pool { gives_way: true, ..Pool::new(1) },
                 ring_calls: AtomicUsize::new(0),
                 file_calls: AtomicUsize::new(0),
             })
         })
     }
+}
+
+fn groups_per_disk(groups: usize, disks: usize) -> usize {
+    (groups / disks.max(1)).max(1)
+}
+
+fn threads_per_disk_pool(groups: usize, disks: usize) -> usize {
+    (THREADS_PER_KIND / (groups_per_disk(groups, disks) * disks.max(1))).clamp(THREADS_MIN, THREADS_MAX)
 }
 
 /// A job may hold a decompressed batch, so a group with a small share of the memory runs fewer at once.
@@ -163,7 +183,7 @@ fn request_threads(memory_bytes: usize) -> usize {
 
 impl Pool {
     fn new(threads_max: usize) -> Self {
-        Self { state: Mutex::default(), work: Condvar::new(), gives_way: false, threads_max }
+        Self { state: Mutex::default(), work: Condvar::new(), gives_way: false, threads_max, is_of_disk: false }
     }
 
     /// One for the whole process: it bounds the CPU that patterns can take.
@@ -192,7 +212,9 @@ impl Pool {
     }
 
     fn wake_or_start_thread(&'static self, mut state: MutexGuard<'_, State>) {
-        if state.idle < state.jobs.len() && state.threads < self.threads_max {
+        let share = || threads_per_disk_pool(SHARD_GROUPS.load(Relaxed), DISKS.load(Relaxed));
+        let may_grow = |threads| threads < self.threads_max && (!self.is_of_disk || threads < share());
+        if state.idle < state.jobs.len() && may_grow(state.threads) {
             state.threads += 1;
             let number = state.threads;
             drop(state);
@@ -454,17 +476,17 @@ mod tests {
     }
 
     #[test]
-    fn disks_do_not_multiply_the_pools_of_many_shards() {
-        let groups_in_all = |disks| {
-            let groups = Groups::new();
+    fn disks_do_not_multiply_the_threads_of_many_shards() {
+        let append_threads_in_all = |disks| {
+            let groups = Groups::new(true);
             for shard in 0..64 {
                 join_group(shard, 64);
                 groups.divided_by(disks);
             }
             join_group(0, 1);
-            disks * groups.0.iter().filter_map(OnceLock::get).count()
+            disks * groups.0.iter().filter_map(OnceLock::get).count() * threads_per_disk_pool(8, disks)
         };
-        assert_eq!([1, 2, 12].map(groups_in_all), [8, 8, 12]);
+        assert_eq!([1, 2, 12, 24].map(append_threads_in_all), [64, 64, 60, 24 * THREADS_MIN]);
     }
 
     #[test]

@@ -400,6 +400,14 @@ impl File {
         if fits < bytes.len() { Err(no_space()) } else { Ok(()) }
     }
 
+    /// A write with `RWF_NOWAIT`. Returns the bytes written: none on a busy disk, and otherwise usually all.
+    pub fn write_without_waiting(&self, bytes: &[u8], position: u64) -> usize {
+        let ready_at = self.disk.look(|fs| fs.mount_stalled_until(&fs.inodes[self.inode].mount).max(fs.stalled_until));
+        let len = [0, random(bytes.len() as u64) as usize].get(random(16) as usize).copied().unwrap_or(bytes.len());
+        let is_refused = len == 0 || ready_at > world().now.get() || world().hiccup().is_some();
+        if is_refused || self.write_at(&bytes[..len], position).is_err() { 0 } else { len }
+    }
+
     fn has_in_path(&self, name: &str) -> bool {
         self.disk.look(|fs| fs.names.iter().any(|(path, it)| *it == Entry::File(self.inode) && path.contains(name)))
     }

@@ -7,15 +7,15 @@ use crate::shard::SharedServices;
 use corelog_config::Role;
 use corelog_config::meta_properties::META_PROPERTIES;
 use corelog_ring::Residency;
-use corelog_ring::append::AppendPath;
+use corelog_ring::append::describe_appends;
 use corelog_ring::file::{File, OpenMode};
 use corelog_ring::fs::{self, FsKind};
 use corelog_ring::probe;
 use corelog_ring::process::quotas::Quotas;
 use std::path::Path;
 
-/// Says what starts, where, and on what.
-pub fn print(shared: &SharedServices, listeners: &[BoundListener], cores: &Cores, hooks: Hooks) {
+/// Says what starts, where, and on what. `ring_dirs` append through the ring.
+pub fn print(shared: &SharedServices, listeners: &[BoundListener], cores: &Cores, ring_dirs: &[&Path], hooks: Hooks) {
     tracing::info!(
         "corelog {} (node {}, cluster {})",
         env!("CARGO_PKG_VERSION"),
@@ -46,13 +46,13 @@ pub fn print(shared: &SharedServices, listeners: &[BoundListener], cores: &Cores
     for dir in shared.log_dirs.dirs() {
         let path = dir.path();
         let kind = fs::fs_kind(path).unwrap_or(FsKind::Other("unknown".into()));
-        let append = AppendPath::for_fs(&kind);
+        let append = if ring_dirs.contains(&path) { "io_uring" } else { describe_appends(&kind) };
         let how = match dir.was_clean() {
             true => "clean",
             false if dir.partitions().is_ok_and(|found| found.is_empty()) => "empty",
             false => "recovering",
         };
-        tracing::info!("log dir {} on {kind}, appends by {}, {how}", path.display(), append.name());
+        tracing::info!("log dir {} on {kind}, appends by {append}, {how}", path.display());
         match residency(path) {
             Some(Residency::Mincore) => {
                 tracing::info!(dir = %path.display(), "cachestat is unavailable; using mincore to detect cached pages");

@@ -111,7 +111,9 @@ pub fn start(config: Config, session: Option<Session>, hooks: Hooks) -> Result<R
     node.controller = role.has_controller().then(|| to_controller.clone());
     let (shared, held) = server.into_services(node.clone());
     startup.listeners = held.listeners.clone().into();
-    super::banner::print(&shared, &held.listeners, &cores, hooks);
+    let data_dirs = node.log_dirs.dirs().iter().map(|dir| dir.path()).filter(|_| role != Role::Controller);
+    let ring_dirs = Vec::from_iter(data_dirs.filter(|dir| corelog_ring::file::try_ring_appends(dir)));
+    super::banner::print(&shared, &held.listeners, &cores, &ring_dirs, hooks);
     if role == Role::Controller {
         let handle = Handle { shared: shared.clone(), first_core: to_controller, ready: startup.ready.clone() };
         let thread = start_controller(shared, mailbox, move |shard| first_core(shard, signals, startup))?;

@@ -13,43 +13,29 @@ use std::rc::Rc;
 impl Partition {
     /// Returns when nothing is left to write, and at once if another call is writing.
     pub async fn write_accepted(self: Rc<Self>) -> io::Result<()> {
-        match self.begin_writes()? {
-            Some(job) => self.finish_writes(job).await,
-            None => Ok(()),
-        }
-    }
-
-    /// Writes as long as that needs no wait, which is usually to the end. A job that remains has to be passed to
-    /// [`Self::finish_writes`].
-    pub fn begin_writes(&self) -> io::Result<Option<Box<WriteJob>>> {
-        while !self.writing.get() && !self.held.get() {
-            let Some(mut job) = self.state.borrow_mut().log.take_write() else { break };
-            if !job.try_run() {
-                self.writing.set(true);
-                return Ok(Some(Box::new(job)));
-            }
-            if !self.complete_write(job, Ok(()))? {
-                break;
-            }
-        }
-        Ok(None)
-    }
-
-    /// Runs `job`, and writes what is accepted meanwhile.
-    pub async fn finish_writes(&self, job: Box<WriteJob>) -> io::Result<()> {
-        let mut next = Some(job);
-        while let Some(mut job) = next {
+        while let Some(mut job) = self.take_write() {
             let result = self.count_wait(std::pin::pin!(job.run())).await;
-            self.writing.set(false);
-            self.complete_write(*job, result)?;
-            next = self.begin_writes()?;
+            self.complete_write(job, result)?;
         }
         Ok(())
     }
 
-    /// True if more is queued.
+    /// The next write, unless one is under way. It has to come back through [`Self::complete_write`].
     #[inline]
-    fn complete_write(&self, job: WriteJob, result: Result<(), WriteError>) -> io::Result<bool> {
+    pub fn take_write(&self) -> Option<WriteJob> {
+        if self.writing.get() || self.held.get() {
+            return None;
+        }
+        self.state.borrow_mut().log.take_write().inspect(|_| self.writing.set(true))
+    }
+
+    /// True if more is queued.
+    ///
+    /// # Errors
+    /// The disk has failed.
+    #[inline]
+    pub fn complete_write(&self, job: WriteJob, result: Result<(), WriteError>) -> io::Result<bool> {
+        self.writing.set(false);
         let written = self.state.borrow_mut().log.complete_write(job, result);
         self.flush_due.set(self.flush_due.get() || written.rolled);
         if written.failed.is_some() {
@@ -86,7 +72,7 @@ impl Partition {
     }
 
     /// Counts a write in its log dir while it waits, so that a stall is noticed.
-    fn count_wait<F: Future + Unpin>(&self, mut write: F) -> impl Future<Output = F::Output> {
+    pub fn count_wait<F: Future + Unpin>(&self, mut write: F) -> impl Future<Output = F::Output> {
         let mut waiting = None;
         std::future::poll_fn(move |cx| {
             let poll = std::pin::Pin::new(&mut write).poll(cx);

@@ -2,13 +2,14 @@
 //!
 //! Requests that are read in one turn of the loop enqueue their batches and mark their partitions.
 //! The flusher runs after them and carries what each partition collected to its file in one
-//! vectored write. Where the write completes at once (a plain write into the page cache) nothing is
-//! spawned; where it waits, the flusher goes on with the next partition.
+//! vectored write: see [`super::write_batch`].
 
 use super::cleaner::wake_cleaner;
+use super::cohort::Cohorts;
 use super::copied_segments::list_copied_segments;
 use super::disk_full::handle_disk_full;
 use super::housekeeping::set_checkpoint;
+use super::write_batch::{WriteBatches, WriteHooks};
 use super::write_slots::{DirSlots, WriteSlots};
 use crate::partition::{PREFETCHED_MAX, Partition, prefetch_all};
 use crate::shard::Shard;
@@ -42,6 +43,7 @@ pub(in crate::shard) struct Flusher {
     dirty: RefCell<Vec<Rc<Partition>>>,
     dirty_event: Event,
     slots: WriteSlots,
+    cohorts: Cohorts,
     /// Partitions in which producers may be waiting.
     swept: RefCell<Vec<TopicIdPartition>>,
     sync_rule: RefCell<Arc<SyncRule>>,
@@ -75,45 +77,22 @@ impl Flusher {
         dirty.push(partition.clone());
     }
 
-    /// Writes what `partition` accepted. A write that has to wait goes on in another task.
-    pub(in crate::shard) fn write(&self, shard: &Rc<Shard>, partition: Rc<Partition>) {
-        let slots = self.slots.of(shard, &partition);
-        if slots.try_take(shard) {
-            return self.write_in_slot(shard, partition, slots);
+    /// Writes what `partitions` accepted. Writes that have to wait go on in other tasks.
+    pub(in crate::shard) fn write(&self, shard: &Rc<Shard>, partitions: Vec<Rc<Partition>>) {
+        let mut batches = WriteBatches::new(shard);
+        let prefetch = |group: &[Rc<Partition>]| prefetch_all(group.iter().map(|it| (it, Access::Write)));
+        for partition in prefetch::in_groups(partitions, PREFETCHED_WRITES, prefetch) {
+            let slots = self.slots.of(shard, &partition);
+            if slots.try_take(shard) {
+                batches.begin(partition, slots);
+                continue;
+            }
+            self.sweep_acks(shard, &partition);
+            if !partition.set_dirty(true) && slots.enqueue(partition) {
+                runtime::spawn(write_queued(shard.clone(), slots.clone())).detach();
+            }
         }
-        self.sweep_acks(shard, &partition);
-        if !partition.set_dirty(true) && slots.enqueue(partition) {
-            runtime::spawn(write_queued(shard.clone(), slots.clone())).detach();
-        }
-    }
-
-    fn write_in_slot(&self, shard: &Rc<Shard>, partition: Rc<Partition>, slots: &Rc<DirSlots>) {
-        shard.stats.writes.set(shard.stats.writes.get() + 1);
-        let job = match partition.begin_writes() {
-            Ok(Some(job)) => job,
-            ended => return self.end_write(shard, &partition, slots, ended.map(drop)),
-        };
-        self.sweep_acks(shard, &partition);
-        let (shard, slots) = (shard.clone(), slots.clone());
-        runtime::spawn(async move {
-            let written = partition.finish_writes(job).await;
-            shard.maintenance.flusher.end_write(&shard, &partition, &slots, written);
-        })
-        .detach();
-    }
-
-    fn end_write(&self, shard: &Rc<Shard>, partition: &Rc<Partition>, slots: &DirSlots, written: io::Result<()>) {
-        shard.maintenance.open_files.track(&shard.shared, partition);
-        slots.release();
-        if let Err(e) = written {
-            return disk_failed(shard, partition, &e);
-        }
-        self.flush_as_asked(shard, partition);
-        close_if_inconsistent(shard, partition);
-        handle_disk_full(shard, partition);
-        if partition.has_waiting_acks() {
-            self.sweep_acks(shard, partition);
-        }
+        batches.submit();
     }
 
     /// After a write: a flush where records wait for it, one in the background where a
@@ -177,9 +156,29 @@ impl Flusher {
     }
 }
 
-/// Yields `partitions`, each with the state for a write in the CPU's caches.
-pub(in crate::shard) fn prefetched_for_writing(partitions: Vec<Rc<Partition>>) -> impl Iterator<Item = Rc<Partition>> {
-    prefetch::in_groups(partitions, PREFETCHED_WRITES, |group| prefetch_all(group.iter().map(|it| (it, Access::Write))))
+impl WriteHooks for Rc<Shard> {
+    fn cohorts(&self) -> &Cohorts {
+        &self.maintenance.flusher.cohorts
+    }
+
+    fn write_waits(&self, partition: &Partition) {
+        self.maintenance.flusher.sweep_acks(self, partition);
+    }
+
+    fn writes_ended(&self, partition: &Rc<Partition>, slots: &DirSlots, result: io::Result<()>) {
+        self.stats.writes.update(|n| n + 1);
+        self.maintenance.open_files.track(&self.shared, partition);
+        slots.release();
+        if let Err(e) = result {
+            return disk_failed(self, partition, &e);
+        }
+        self.maintenance.flusher.flush_as_asked(self, partition);
+        close_if_inconsistent(self, partition);
+        handle_disk_full(self, partition);
+        if partition.has_waiting_acks() {
+            self.maintenance.flusher.sweep_acks(self, partition);
+        }
+    }
 }
 
 /// Writes what partitions accept, for as long as the core lives.
@@ -193,10 +192,9 @@ pub async fn flush_dirty(shard: Rc<Shard>) {
         }
         // Requests that were read in the same turn, or arrived since, go with these: fewer writes, fuller answers.
         runtime::let_others_run().await;
-        for partition in prefetched_for_writing(next_writes(shard.maintenance.flusher.dirty.take(), &mut backlog)) {
-            partition.set_dirty(false);
-            shard.maintenance.flusher.write(&shard, partition);
-        }
+        let partitions = next_writes(shard.maintenance.flusher.dirty.take(), &mut backlog);
+        partitions.iter().for_each(|partition| _ = partition.set_dirty(false));
+        shard.maintenance.flusher.write(&shard, partitions);
         if !backlog.is_empty() {
             runtime::yield_now().await;
         }
@@ -215,7 +213,9 @@ fn next_writes<T>(mut dirty: Vec<T>, backlog: &mut VecDeque<T>) -> Vec<T> {
 async fn write_queued(shard: Rc<Shard>, slots: Rc<DirSlots>) {
     while let Some(partition) = slots.dequeue(&shard).await {
         partition.set_dirty(false);
-        shard.maintenance.flusher.write_in_slot(&shard, partition, &slots);
+        let mut batches = WriteBatches::new(&shard);
+        batches.begin(partition, &slots);
+        batches.submit();
     }
 }
 

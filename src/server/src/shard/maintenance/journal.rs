@@ -2,6 +2,7 @@
 //!
 //! A journal has two files. While commits fill one, a checkpoint syncs the segments that the other covers.
 
+use super::cohort::Cohorts;
 use super::flush::flush;
 use crate::partition::Partition;
 use crate::shard::Shard;
@@ -38,9 +39,12 @@ pub(in crate::shard) fn uses_journal(shard: &Shard, log: &Log) -> bool {
         && &*log.partition().topic != REMOTE_LOG_METADATA_TOPIC
 }
 
-/// Holds those that were used.
+/// The journals of one core.
 #[derive(Default)]
-pub(super) struct Journals(RefCell<Vec<Rc<Journal>>>);
+pub(super) struct Journals {
+    used: RefCell<Vec<Rc<Journal>>>,
+    commits: Cohorts,
+}
 
 struct Journal {
     /// The index of its log directory.
@@ -88,11 +92,11 @@ impl Journals {
 
     /// A log directory is full, so its journal gives its space back.
     pub(super) fn wake(&self) {
-        self.0.borrow().iter().for_each(|journal| journal.submitted.notify());
+        self.used.borrow().iter().for_each(|journal| journal.submitted.notify());
     }
 
     fn of_dir(&self, shard: &Rc<Shard>, dir: usize) -> Rc<Journal> {
-        let mut journals = self.0.borrow_mut();
+        let mut journals = self.used.borrow_mut();
         if let Some(journal) = journals.iter().find(|journal| journal.dir == dir) {
             return journal.clone();
         }
@@ -164,13 +168,16 @@ impl Writer {
 
     async fn commit(&mut self) {
         let (shard, journal) = (self.shard.clone(), self.journal.clone());
-        let _counted = journal.log_dir(&shard).health().begin_sync();
+        let counted = journal.log_dir(&shard).health().begin_sync();
         if !self.file.has_room_for(&journal.next_commit.borrow()) {
             self.wait_for_spare().await;
             self.switch_files();
         }
         let (commit, waiting) = (journal.next_commit.borrow_mut().take(), journal.waiting.take());
+        let cohort = shard.maintenance.journals.commits.join();
         let is_durable = self.append(commit).await;
+        drop(counted);
+        cohort.finish().await;
         for (partition, journal_flush) in waiting {
             if partition.complete_journal_flush(journal_flush, is_durable) {
                 runtime::spawn(flush(shard.clone(), partition)).detach();

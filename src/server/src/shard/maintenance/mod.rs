@@ -3,6 +3,7 @@
 mod backup;
 mod cleanable;
 pub(super) mod cleaner;
+mod cohort;
 mod copied_segments;
 pub(super) mod disk_full;
 pub mod fill_rates;
@@ -19,6 +20,7 @@ pub mod stray_logs;
 pub(super) mod stray_room;
 mod token_expiry;
 pub mod tombstones;
+mod write_batch;
 mod write_slots;
 
 pub use backup::{BackupError, stage_backup};

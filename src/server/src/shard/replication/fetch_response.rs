@@ -7,7 +7,6 @@ use super::remote_restart::start_restart;
 use super::throttles::Side;
 use super::truncation::start_truncation;
 use crate::partition::{EARLIEST, FollowerError, LATEST, LeaderOffsets, PREFETCHED_MAX, Partition, Watch};
-use crate::shard::maintenance::flush::prefetched_for_writing;
 use crate::shard::remote::PrefixRequest;
 use crate::shard::replicas::WarningKind;
 use crate::shard::{Shard, prefetch_partitions};
@@ -89,7 +88,7 @@ impl Fetcher {
             for data in prefetch::in_groups(topic.partitions, PREFETCHED_MAX, load) {
                 if bytes >= YIELD_AFTER_BYTES {
                     bytes = 0;
-                    write_all(shard, std::mem::take(&mut accepted), writing);
+                    write_all(shard, &std::mem::take(&mut accepted), writing);
                     runtime::yield_now().await;
                     now = shard.now();
                 }
@@ -120,7 +119,7 @@ impl Fetcher {
                 }
             }
         }
-        write_all(shard, accepted, writing);
+        write_all(shard, &accepted, writing);
         total
     }
 
@@ -210,11 +209,9 @@ impl Fetcher {
 }
 
 /// Starts the writes, and adds the partitions whose write or flush is still running to `writing`.
-fn write_all(shard: &Rc<Shard>, accepted: Vec<Rc<Partition>>, writing: &mut Vec<TopicIdPartition>) {
-    for partition in prefetched_for_writing(accepted) {
-        shard.maintenance.flusher.write(shard, partition.clone());
-        writing.extend(partition.fetch_position().is_none().then_some(partition.id));
-    }
+fn write_all(shard: &Rc<Shard>, accepted: &[Rc<Partition>], writing: &mut Vec<TopicIdPartition>) {
+    shard.maintenance.flusher.write(shard, accepted.to_vec());
+    writing.extend(accepted.iter().filter(|it| it.fetch_position().is_none()).map(|it| it.id));
 }
 
 pub(super) fn follower_at(shard: &Shard, (id, position): Requested) -> Option<Rc<Partition>> {
