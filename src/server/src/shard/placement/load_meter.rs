@@ -1,7 +1,7 @@
 //! Measures a core's load and what its partitions contribute, and reports both to the balancer. A core without traffic
 //! has no timer.
 
-use super::planner::{CoreLoad, OVERLOADED, TopicLoad};
+use super::planner::{CoreLoad, OVERLOADED, SATURATED, TopicLoad};
 use super::relocation::Pins;
 use crate::partition::Partition;
 use crate::shard::{CONTROLLER, Shard};
@@ -106,7 +106,7 @@ pub(super) async fn run(shard: Rc<Shard>) {
 
 /// The load, and the time over which traffic was counted.
 async fn measure(shard: &Shard, urgent_after: Duration) -> (f64, Duration) {
-    let first = Sample::take(shard);
+    let (first, waited_before) = (Sample::take(shard), runtime::cpu_wait_time());
     let mut last = first;
     loop {
         runtime::sleep(SAMPLE_INTERVAL).await;
@@ -116,10 +116,16 @@ async fn measure(shard: &Shard, urgent_after: Duration) -> (f64, Duration) {
             return (latest, elapsed);
         }
         if elapsed >= REPORT_INTERVAL {
-            return (sample.load_since(first), elapsed);
+            let waited = runtime::cpu_wait_time().saturating_sub(waited_before).div_duration_f64(elapsed);
+            return (load_on_shared_cpu(sample.load_since(first), waited), elapsed);
         }
         last = sample;
     }
+}
+
+/// A thread that hardly sleeps is saturated, however little of its CPU others leave it. Shorter waits only delay its work.
+fn load_on_shared_cpu(used: f64, waited: f64) -> f64 {
+    if used + waited >= SATURATED { (used + waited).min(1.0) } else { used }
 }
 
 /// Divides `load` among the topics by their traffic, and begins a new count.
@@ -157,4 +163,15 @@ fn take_report(shard: &Shard, load: f64, measured_for: Duration) -> CoreLoad {
     let mut topics: Vec<_> = topics.into_values().map(complete).collect();
     topics.sort_unstable_by_key(|topic| topic.topic_id);
     CoreLoad { load, partitions: partitions.len(), topics, is_cooling_down: false }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_for_the_cpu_counts_only_for_a_thread_that_hardly_sleeps() {
+        assert!(load_on_shared_cpu(0.3, 0.65) > OVERLOADED);
+        assert!(load_on_shared_cpu(0.3, 0.4) < OVERLOADED);
+    }
 }

@@ -13,7 +13,7 @@ pub const OVERLOADED: f64 = 0.6;
 /// Spreading fills cores up to this load, or to the mean of all cores if that is higher.
 const SPREAD_TO: f64 = 0.4;
 /// From this load on the real demand is unknown.
-const SATURATED: f64 = 0.85;
+pub const SATURATED: f64 = 0.85;
 /// So a saturated core spreads as if the demand were this many times its load.
 const SATURATED_DEMAND: f64 = 4.0;
 /// A smaller difference between two cores is not worth a move.
