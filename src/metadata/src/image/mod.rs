@@ -185,6 +185,11 @@ impl MetadataImage {
         self.topics.counts.imbalanced
     }
 
+    /// How many partitions have a reassignment under way.
+    pub fn reassigning_count(&self) -> usize {
+        self.topics.counts.reassigning
+    }
+
     /// How many replicas the log directory with this id has.
     pub fn replica_count_of_directory(&self, directory: &Uuid) -> usize {
         self.topics.counts.by_directory.get(directory).copied().unwrap_or(0)

@@ -45,7 +45,8 @@ impl TopicImage {
 /// All topics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicsImage {
-    ids: OrdMap<Arc<str>, Uuid>,
+    /// The same topics as below, so that a walk by name needs no lookups. `None` only during a change.
+    named: OrdMap<Arc<str>, Option<Arc<TopicImage>>>,
     topics: OrdMap<u128, Arc<TopicImage>>,
     /// The topics with a dot in their name, by their name in metrics.
     dotted: OrdMap<(Arc<str>, Uuid), ()>,
@@ -58,6 +59,7 @@ pub(super) struct PartitionCounts {
     pub all: usize,
     pub offline: usize,
     pub imbalanced: usize,
+    pub reassigning: usize,
     /// Replicas by log directory. A directory without one has no entry.
     pub by_directory: OrdMap<Uuid, usize>,
 }
@@ -68,6 +70,7 @@ impl PartitionCounts {
         add(&mut self.all, true);
         add(&mut self.offline, partition.leader == BrokerId::NONE);
         add(&mut self.imbalanced, !partition.has_preferred_leader());
+        add(&mut self.reassigning, partition.is_reassigning());
     }
 
     fn add_replicas(&mut self, directories: &[Uuid], step: isize) {
@@ -92,7 +95,7 @@ fn metric_name(name: &str) -> Arc<str> {
 
 impl TopicsImage {
     pub(super) fn by_name(&self, name: &str) -> Option<&Arc<TopicImage>> {
-        self.by_id(self.ids.get(name)?)
+        self.named.get(name)?.as_ref()
     }
 
     #[inline]
@@ -109,7 +112,7 @@ impl TopicsImage {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.ids.values().filter_map(|id| self.by_id(id))
+        self.named.values().flatten()
     }
 
     /// The topics that differ in `new`, by id. Skips what the two images share.
@@ -125,13 +128,18 @@ impl TopicsImage {
         if name.contains('.') {
             self.dotted.insert((metric_name(&name), id), ());
         }
-        self.ids.insert(name.clone(), id);
-        self.topics.insert(key(&id), Arc::new(TopicImage { name, id, partitions: BTreeMap::new() }));
+        let topic = Arc::new(TopicImage { name: name.clone(), id, partitions: BTreeMap::new() });
+        self.named.insert(name, Some(topic.clone()));
+        self.topics.insert(key(&id), topic);
     }
 
     /// `None` if there is no such topic.
     pub(super) fn set_partition(&mut self, id: &Uuid, index: i32, partition: PartitionRegistration) -> Option<()> {
-        let topic = Arc::make_mut(self.topics.get_mut(&key(id))?);
+        let shared = self.topics.get_mut(&key(id))?;
+        let named = self.named.get_mut(&shared.name)?;
+        // With this second reference, each change would copy all partitions of the topic.
+        *named = None;
+        let topic = Arc::make_mut(shared);
         self.counts.add(&partition, 1);
         let old = topic.partitions.get(&index);
         old.iter().for_each(|old| self.counts.add(old, -1));
@@ -142,12 +150,13 @@ impl TopicsImage {
             self.counts.add_replicas(old_directories, -1);
         }
         topic.partitions.insert(index, Arc::new(partition));
+        *named = Some(shared.clone());
         Some(())
     }
 
     pub(super) fn remove(&mut self, id: &Uuid) -> Option<Arc<TopicImage>> {
         let topic = self.topics.remove(&key(id))?;
-        self.ids.remove(&topic.name);
+        self.named.remove(&topic.name);
         self.dotted.remove(&(metric_name(&topic.name), *id));
         for partition in topic.partitions.values() {
             self.counts.add(partition, -1);

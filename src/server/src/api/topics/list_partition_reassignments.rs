@@ -25,6 +25,7 @@ pub async fn handle(
         Err(error) => return Ok(request.error_response(ctx.api_version, error, None)),
     };
     let topics = match &request.topics {
+        None if image.reassigning_count() == 0 => Vec::new(),
         None => image.topics().map(|topic| moves(topic, topic.partitions.keys().copied())).collect(),
         Some(named) => named
             .iter()
