@@ -21,6 +21,7 @@ use corelog_ring::plain::{Input, Socket, Woken, wait, wait_for_sockets};
 use partitioner::Sticky;
 use records::outcome;
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 use transaction::Transaction;
 
@@ -57,7 +58,7 @@ pub struct Producer {
     /// Calls of `send` so far.
     count: u64,
     sticky: Sticky,
-    topics: HashMap<String, Leaders>,
+    topics: BTreeMap<Arc<str>, Leaders>,
     queues: BTreeMap<TopicPartition, Queue>,
     senders: HashMap<i32, Sender>,
     /// After an error that passes, nothing is sent before this.
@@ -81,7 +82,7 @@ impl Producer {
             transaction: None,
             count: 0,
             sticky,
-            topics: HashMap::new(),
+            topics: BTreeMap::new(),
             queues: BTreeMap::new(),
             senders: HashMap::new(),
             pause_until: Instant::default(),
@@ -121,21 +122,17 @@ impl Producer {
             found?;
             self.refresh_due = clock::mono().plus(self.config.metadata_max_age);
         }
-        let leaders = self.topics.get(topic).map(Vec::as_slice).unwrap_or_default();
+        let known = self.topics.get_key_value(topic);
+        let (name, leaders) = known.map_or_else(|| (topic.into(), &[][..]), |(name, it)| (name.clone(), it.as_slice()));
         let partition = match (
             partition.filter(|it| *it < leaders.len()),
             record.key.as_ref().filter(|_| !self.config.ignore_keys),
         ) {
             (Some(partition), _) => partition,
             (None, Some(key)) => partitioner::of_key(key, leaders.len()),
-            (None, None) => {
-                let led: Vec<usize> =
-                    (0..leaders.len()).filter(|at| leaders.get(*at).is_some_and(Option::is_some)).collect();
-                let available = if led.is_empty() { (0..leaders.len()).collect() } else { led };
-                self.sticky.next(topic, size, &available).unwrap_or(0)
-            }
+            (None, None) => self.sticky.next(&name, size, leaders).unwrap_or(0),
         };
-        let at = TopicPartition::new(topic, partition as i32);
+        let at = TopicPartition::new(name, partition as i32);
         self.add_to_transaction(&at)?;
         let limits = (self.config.batch_size, receipt.sent.plus(self.config.linger));
         self.queues.entry(at).or_default().append(record, now, receipt, limits);
@@ -144,8 +141,8 @@ impl Producer {
 
     /// Asks who leads, after errors. What is not known now is asked for again after a while.
     fn refresh(&mut self) -> Result<(), ClientError> {
-        let names: Vec<String> = self.topics.keys().cloned().collect();
-        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let names: Vec<Arc<str>> = self.topics.keys().cloned().collect();
+        let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
         learn(&mut self.cluster, &names, &mut self.topics)?;
         self.stale = false;
         self.refresh_due = clock::mono().plus(self.config.metadata_max_age);
@@ -485,7 +482,7 @@ impl Producer {
 }
 
 /// Asks who leads the partitions of topics, which may be created.
-fn learn(cluster: &mut Cluster, names: &[&str], topics: &mut HashMap<String, Leaders>) -> Result<(), ClientError> {
+fn learn(cluster: &mut Cluster, names: &[&str], topics: &mut BTreeMap<Arc<str>, Leaders>) -> Result<(), ClientError> {
     let answer = cluster.metadata_or_create(Some(names), true)?;
     let mut known = Ok(());
     for topic in &answer.topics {
@@ -506,7 +503,7 @@ fn learn(cluster: &mut Cluster, names: &[&str], topics: &mut HashMap<String, Lea
                 *slot = (partition.leader_id >= 0).then_some(partition.leader_id);
             }
         }
-        topics.insert(name.to_owned(), leaders);
+        topics.insert(name.into(), leaders);
     }
     known
 }

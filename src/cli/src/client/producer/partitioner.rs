@@ -2,7 +2,8 @@
 
 pub use corelog_base::java_hash::{murmur2, partition_of_key as of_key};
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Records without keys stay with one partition of their topic until a batch's worth has gone there.
 #[derive(Debug)]
@@ -10,13 +11,13 @@ pub struct Sticky {
     batch_size: usize,
     /// The state of a small generator of random numbers.
     random: u64,
-    topics: HashMap<String, (usize, usize)>,
+    topics: BTreeMap<Arc<str>, (usize, usize)>,
 }
 
 impl Sticky {
     /// `seed` is random.
     pub fn new(batch_size: usize, seed: u64) -> Self {
-        Self { batch_size, random: seed | 1, topics: HashMap::new() }
+        Self { batch_size, random: seed | 1, topics: BTreeMap::new() }
     }
 
     fn next_random(&mut self) -> u64 {
@@ -27,17 +28,21 @@ impl Sticky {
         self.random
     }
 
-    /// The partition for `bytes` more of `topic`, one of `available`; `None` where there is none.
-    pub fn next(&mut self, topic: &str, bytes: usize, available: &[usize]) -> Option<usize> {
-        let random = self.next_random();
-        let any = *available.get((random % available.len().max(1) as u64) as usize)?;
-        let batch_size = self.batch_size;
-        let (partition, sent) = self.topics.entry(topic.to_owned()).or_insert((any, 0));
-        if *sent >= batch_size || !available.contains(partition) {
-            (*partition, *sent) = (any, 0);
+    /// The partition for `bytes` more of `topic`: one that has a leader, if any has. `None` for a topic without partitions.
+    pub fn next(&mut self, topic: &Arc<str>, bytes: usize, leaders: &[Option<i32>]) -> Option<usize> {
+        let is_led = |partition: &usize| leaders.get(*partition).is_some_and(Option::is_some);
+        if let Some((partition, sent)) = self.topics.get_mut(topic)
+            && *sent < self.batch_size
+            && is_led(partition)
+        {
+            *sent += bytes;
+            return Some(*partition);
         }
-        *sent += bytes;
-        Some(*partition)
+        let led = Vec::from_iter((0..leaders.len()).filter(is_led));
+        let available = if led.is_empty() { (0..leaders.len()).collect() } else { led };
+        let partition = *available.get((self.next_random() % available.len().max(1) as u64) as usize)?;
+        self.topics.insert(topic.clone(), (partition, bytes));
+        Some(partition)
     }
 }
 
@@ -63,12 +68,17 @@ mod tests {
 
     #[test]
     fn records_without_keys_change_the_partition_after_a_batch() {
-        let mut sticky = Sticky::new(100, 42);
-        let first = sticky.next("t", 60, &[0, 1, 2]).unwrap();
-        assert_eq!(sticky.next("t", 60, &[0, 1, 2]), Some(first), "a batch is not full yet");
-        let seen: std::collections::HashSet<_> = (0..50).map(|_| sticky.next("t", 100, &[0, 1, 2]).unwrap()).collect();
+        let (mut sticky, topic) = (Sticky::new(100, 42), Arc::from("t"));
+        let first = sticky.next(&topic, 60, &[Some(1); 3]).unwrap();
+        assert_eq!(sticky.next(&topic, 60, &[Some(1); 3]), Some(first), "a batch is not full yet");
+        let seen: std::collections::HashSet<_> =
+            (0..50).map(|_| sticky.next(&topic, 100, &[Some(1); 3]).unwrap()).collect();
         assert_eq!(seen.len(), 3);
-        assert_eq!(sticky.next("t", 1, &[7]), Some(7), "a partition without a leader is left");
-        assert_eq!(sticky.next("t", 1, &[]), None);
+        assert_eq!(
+            sticky.next(&topic, 1, &[None, None, None, Some(1)]),
+            Some(3),
+            "a partition without a leader is left"
+        );
+        assert_eq!(sticky.next(&topic, 1, &[]), None);
     }
 }

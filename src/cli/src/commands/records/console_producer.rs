@@ -273,11 +273,12 @@ fn produce(
         if woken.input {
             lines.fill(&mut input)?;
         }
+        let now = clock::now().wall;
         while let Some(line) = lines.next() {
             ask = prompt;
             let sent = match line {
                 Line::Text(line) => match reader.read(&line) {
-                    Ok(Some(record)) => producer.send(topic, &record, clock::now().wall),
+                    Ok(Some(record)) => producer.send(topic, &record, if sync { clock::now().wall } else { now }),
                     Ok(None) => continue,
                     Err(why) => {
                         result = Err(ToolError::Failed(why));
@@ -311,9 +312,6 @@ fn produce(
                     result = Err(ToolError::Failed(failure.error.with_exception()));
                     break 'all;
                 }
-            }
-            if producer.buffered() >= producer.buffer_memory() {
-                producer.turn(false)?;
             }
         }
         producer.turn(false)?;

@@ -3,6 +3,7 @@
 use crate::client::producer::NewRecord;
 use corelog_base::pattern::java::JavaRegex;
 use corelog_ring::plain::Input;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 
@@ -25,9 +26,9 @@ pub struct Lines {
 
 /// A line of the input.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Line {
+pub enum Line<'a> {
     /// Its text.
-    Text(String),
+    Text(Cow<'a, str>),
     /// It has so many bytes, more than are kept.
     TooLong(usize),
 }
@@ -62,9 +63,9 @@ impl Lines {
     }
 
     /// The next whole line; at the end of the input also one without an end.
-    pub fn next(&mut self) -> Option<Line> {
+    pub fn next(&mut self) -> Option<Line<'_>> {
         let unseen = self.bytes.get(self.searched..)?;
-        let found = unseen.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
+        let found = memchr::memchr2(b'\n', b'\r', unseen);
         let end = self.searched + found.unwrap_or(unseen.len());
         self.searched = end;
         let behind = match self.bytes.get(end..)? {
@@ -78,7 +79,7 @@ impl Lines {
         let line = self.bytes.get(self.at..end)?;
         let line = match std::mem::take(&mut self.dropped) + line.len() {
             length if length > self.line_max => Line::TooLong(length),
-            _ => Line::Text(String::from_utf8_lossy(line).into_owned()),
+            _ => Line::Text(str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line), Cow::Borrowed)),
         };
         (self.at, self.searched) = (behind, behind);
         Some(line)
@@ -184,9 +185,9 @@ impl LineReader {
         if !wanted {
             return Ok(None);
         }
-        match rest.split_once(separator) {
+        match memchr::memmem::find(rest.as_bytes(), separator.as_bytes()).map(|at| rest.split_at(at)) {
             Some((part, behind)) => {
-                *rest = behind;
+                *rest = &behind[separator.len()..];
                 Ok(Some(part))
             }
             None if self.ignore_error => Ok(None),
@@ -267,16 +268,18 @@ mod tests {
     #[test]
     fn input_is_cut_at_every_kind_of_line_end() {
         let mut lines = Lines { bytes: b"a\nb\r\nc\rd".to_vec(), ..Lines::new(100) };
-        let three: Vec<_> = std::iter::from_fn(|| lines.next()).collect();
-        assert_eq!(three, ["a", "b", "c"].map(|text| Line::Text(text.into())));
-        assert!(!lines.ended());
+        for text in ["a", "b", "c"] {
+            assert_eq!(lines.next(), Some(Line::Text(text.into())));
+        }
+        assert!(lines.next().is_none() && !lines.ended());
         lines.input_ended = true;
         assert_eq!(lines.next(), Some(Line::Text("d".into())));
         assert!(lines.ended() && lines.next().is_none());
         let mut half = Lines { bytes: b"a\r".to_vec(), ..Lines::new(100) };
         assert_eq!(half.next(), None, "a line feed may follow");
         half.bytes.extend(b"\nb\n");
-        assert_eq!([half.next(), half.next()], ["a", "b"].map(|text| Some(Line::Text(text.into()))));
+        assert_eq!(half.next(), Some(Line::Text("a".into())));
+        assert_eq!(half.next(), Some(Line::Text("b".into())));
     }
 
     #[test]
@@ -290,13 +293,15 @@ mod tests {
         }
         lines.make_room();
         lines.bytes.extend(b"\nshort\n");
-        assert_eq!([lines.next(), lines.next()], [Some(Line::TooLong(700)), Some(Line::Text("short".into()))]);
+        assert_eq!(lines.next(), Some(Line::TooLong(700)));
+        assert_eq!(lines.next(), Some(Line::Text("short".into())));
         lines.bytes.extend([b'x'; 11]);
         assert_eq!(lines.next(), None);
         lines.make_room();
         lines.input_ended = true;
         assert!(!lines.ended());
-        assert_eq!([lines.next(), lines.next()], [Some(Line::TooLong(11)), None]);
+        assert_eq!(lines.next(), Some(Line::TooLong(11)));
+        assert_eq!(lines.next(), None);
         assert!(lines.ended());
     }
 }
