@@ -30,11 +30,16 @@ impl Places {
 
 impl fmt::Display for Places {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&Vec::from_iter(self.0.iter().map(|(key, line)| format!("line {line} ({key})"))).join(", "))
+        // A line may hold only a secret, which is then read as its key.
+        let place = |(key, line): &(String, usize)| match key.is_ascii() && key.contains(['.', '_']) {
+            true => format!("line {line} ({key})"),
+            false => format!("line {line}"),
+        };
+        f.write_str(&Vec::from_iter(self.0.iter().map(place)).join(", "))
     }
 }
 
-/// The entries of a file that are others in ISO-8859-1, in which Apache Kafka reads it.
+/// The entries that Apache Kafka reads differently, because it takes the file as ISO-8859-1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Latin1Difference {
     pub places: Places,
@@ -244,7 +249,7 @@ mod tests {
     fn an_invalid_byte_is_ignored_in_a_comment_and_named_in_each_value() {
         assert_eq!(parse(b"# \xe9\na=\xc3\xa9").unwrap()["a"], "é");
         let error = parse(b"a=\xe9\nb=1\nc=\\\n# \xe9").unwrap_err().to_string();
-        assert!(error.contains("in line 1 (a), line 3 (c). ") && error.contains("\\u00e9"), "{error}");
+        assert!(error.contains("in line 1, line 3. ") && error.contains("\\u00e9"), "{error}");
     }
 
     #[test]
@@ -259,8 +264,8 @@ mod tests {
         for (bytes, places) in [
             (&b"# \xe9\na=\\u00e9"[..], None),
             ("\u{feff}# é\na=1".as_bytes(), None),
-            ("\u{feff}a=1\nb=2\nc=é".as_bytes(), Some("line 1 (a), line 3 (c)")),
-            (b"\xff\xfea\0=\x001\0", Some("line 1 (a)")),
+            ("\u{feff}a=1\nb=2\nc=é".as_bytes(), Some("line 1, line 3")),
+            (b"\xff\xfea\0=\x001\0", Some("line 1")),
         ] {
             let difference = Latin1Difference::of(bytes, &entries(bytes).unwrap());
             assert_eq!(difference.map(|it| it.places.to_string()).as_deref(), places);
