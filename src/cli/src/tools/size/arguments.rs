@@ -42,6 +42,9 @@ pub struct SizeArguments {
     /// Clients and brokers connect with TLS
     #[arg(long)]
     pub tls: bool,
+    /// The replicas of a partition are in several racks (broker.rack), so the brokers do not sync each write
+    #[arg(long)]
+    pub racks: bool,
     /// How far consumers may lag and still read from the page cache
     #[arg(long = "lag", value_name = "TIME", value_parser = seconds, default_value = "1m")]
     pub lag_seconds: f64,
@@ -66,6 +69,11 @@ pub struct SizeArguments {
 }
 
 impl SizeArguments {
+    /// Whether the brokers sync each write, as they do by default unless the replicas span racks.
+    pub fn syncs(&self) -> bool {
+        !self.racks || self.replicas == 1
+    }
+
     /// How long records stay on the brokers' disks.
     pub fn seconds_on_disk(&self) -> f64 {
         self.local_retention_seconds.unwrap_or(self.retention_seconds)

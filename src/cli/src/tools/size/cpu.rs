@@ -21,6 +21,22 @@ const FOLLOWER: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 2.
 const TLS_RECEIVE: f64 = 0.75 - 0.41;
 const TLS_SEND: f64 = 0.65 - 0.15;
 
+/// What a replica pays to copy a GB into its journal.
+const JOURNAL: f64 = 0.44;
+/// A larger append syncs its segment, and is written only once.
+const JOURNAL_APPEND_BYTES_MAX: f64 = 256.0 * KIB;
+/// The cores that the commits to one disk's journal take at everyday rates.
+pub const CORES_PER_SYNCING_DISK: f64 = 0.05;
+/// corelog's CPU as a part of Apache Kafka's while neither syncs: at full speed, and at everyday rates.
+pub const PARTS_OF_KAFKA: [f64; 2] = [0.58, 0.28];
+/// The cause that Apache Kafka does not have with its default settings.
+pub const SYNCING: &str = "syncing";
+
+/// Whether records are written twice: to the journal, and to their segment.
+pub fn uses_journal(input: &SizeArguments, batch_bytes: f64) -> bool {
+    input.syncs() && batch_bytes <= JOURNAL_APPEND_BYTES_MAX
+}
+
 /// CPU time to append one more batch in a produce request, or to return one more in a fetch response.
 ///
 /// To measure it, run `bench campaign bench/campaigns/batch-cost.toml`. Its two rows have the same records and requests,
@@ -65,6 +81,7 @@ pub fn costs(input: &SizeArguments, batch_bytes: f64) -> Vec<(&'static str, f64)
         ("fetch", groups * FETCH.at(request_bytes)),
         ("batches", extra_batches_per_gb * (appends + fetches) * BATCH_MICROSECONDS / 1e6),
         ("decompression", decompression(input.compression)),
+        (SYNCING, if uses_journal(input, batch_bytes) { JOURNAL * appends } else { 0.0 }),
         ("TLS", if input.tls { tls } else { 0.0 }),
     ];
     all.into_iter().filter(|(_, cost)| *cost > 0.0).collect()

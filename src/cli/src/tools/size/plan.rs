@@ -37,6 +37,8 @@ pub struct Demand {
     pub stored_record_bytes: f64,
     pub average_rate: f64,
     pub peak_rate: f64,
+    /// 2 where records also go to the journal.
+    pub writes_per_replica: f64,
     pub disk_writes: f64,
     pub network_in: f64,
     pub network_out: f64,
@@ -76,13 +78,15 @@ impl Demand {
         let partitions_for_cores = (busy_cores / UTILIZATION).ceil();
         let partitions = partitions_for_consumers.max(partitions_for_cores);
         let segment_slack = replicas * (partitions * SEGMENT_BYTES).min(average_rate * SEGMENT_SECONDS);
+        let writes_per_replica = if cpu::uses_journal(input, batch_bytes) { 2.0 } else { 1.0 };
         let copies = f64::from(input.local_retention_seconds.is_some());
         Self {
             batch_bytes,
             stored_record_bytes,
             average_rate,
             peak_rate,
-            disk_writes: peak_rate * replicas,
+            writes_per_replica,
+            disk_writes: peak_rate * replicas * writes_per_replica,
             network_in: peak_rate * replicas * NETWORK_OVERHEAD,
             network_out: peak_rate * (replicas - 1.0 + groups + copies) * NETWORK_OVERHEAD,
             cpu_costs,
@@ -125,15 +129,23 @@ impl Limit {
     }
 }
 
+/// What the commits to a broker's `disks` take. Busy cores combine more in each commit, which bounds this.
+pub fn sync_cores(input: &SizeArguments, disks: f64) -> f64 {
+    let most = f64::from(input.max_cores) * UTILIZATION / 2.0;
+    if input.syncs() { (disks * cpu::CORES_PER_SYNCING_DISK).min(most) } else { 0.0 }
+}
+
 fn limits(input: &SizeArguments, demand: &Demand, spare: f64) -> [Limit; 6] {
     let (replicas, disks) = (f64::from(input.replicas), f64::from(input.max_disks));
     let (traffic, bandwidth) = (demand.network_in.max(demand.network_out), input.network_gbit * 1e9 / 8.0);
+    let cores = f64::from(input.max_cores) * UTILIZATION;
+    let usable_cores = cores - sync_cores(input, disks);
     [
         ("replication factor", Unit::Count, replicas, 1.0, 0.0),
         ("disk space", Unit::Bytes, demand.storage, disks * input.disk_bytes * DISK_FILL, 0.0),
         ("disk throughput", Unit::BytesPerSecond, demand.disk_writes, disks * input.disk_rate * UTILIZATION, 0.0),
         ("network", Unit::BytesPerSecond, traffic, bandwidth * UTILIZATION, spare),
-        ("cores", Unit::Count, demand.busy_cores, f64::from(input.max_cores) * UTILIZATION, spare),
+        ("cores", Unit::Count, demand.busy_cores, usable_cores, spare),
         ("partition replicas", Unit::Count, demand.partitions() * replicas, REPLICAS_PER_BROKER_MAX, 0.0),
     ]
     .map(|(resource, unit, needed, usable_per_broker, spare_brokers)| Limit {
@@ -186,9 +198,9 @@ impl<'a> Plan<'a> {
         let for_space = demand.storage / (input.disk_bytes * DISK_FILL);
         let for_writes = demand.disk_writes / (input.disk_rate * UTILIZATION);
         let serving_brokers = brokers - spare;
-        let cores = (demand.busy_cores / serving_brokers / UTILIZATION).ceil();
-        let page_cache = demand.disk_writes / brokers * input.lag_seconds;
         let disks = (for_space.max(for_writes) / brokers).ceil();
+        let cores = ((demand.busy_cores / serving_brokers + sync_cores(input, disks)) / UTILIZATION).ceil();
+        let page_cache = demand.disk_writes / demand.writes_per_replica / brokers * input.lag_seconds;
         // A replica lives on one disk, so every disk needs one.
         let leaders = (demand.partitions() / brokers).max(disks / f64::from(input.replicas)).ceil();
         let segments = demand.remote_storage / SEGMENT_BYTES;
@@ -207,6 +219,13 @@ impl<'a> Plan<'a> {
             tiered_memory,
             memory: BASE_MEMORY * (1.0 + cores) + page_cache + tiered_memory,
         })
+    }
+
+    /// The fewest and the most cores per broker that Apache Kafka needs with its default settings.
+    pub fn kafka_cores(&self) -> [f64; 2] {
+        let costs = self.demand.cpu_costs.iter().filter(|(cause, _)| *cause != cpu::SYNCING);
+        let busy = self.demand.peak_rate / 1e9 * costs.map(|(_, cost)| cost).sum::<f64>();
+        cpu::PARTS_OF_KAFKA.map(|part| (busy / part / self.serving_brokers / UTILIZATION).ceil())
     }
 
     /// The size of one replica, if the partitions are equal.

@@ -2,7 +2,7 @@
 
 use super::plan::{
     BASE_MEMORY, DISK_FILL, Limit, NETWORK_OVERHEAD, Plan, STORAGE_OVERHEAD, UPLOAD_REQUESTS_PER_BYTE, UTILIZATION,
-    Unit,
+    Unit, sync_cores,
 };
 use serde_json::{Map, Value, json};
 
@@ -50,6 +50,7 @@ pub fn json(plan: &Plan) -> String {
             "network_in_bytes_per_second": whole(plan.demand.network_in / plan.serving_brokers),
             "network_out_bytes_per_second": whole(plan.demand.network_out / plan.serving_brokers),
         },
+        "kafka_cores_per_broker": plan.kafka_cores().map(whole),
         "calculation": steps.map(|(label, text)| format!("{label}: {text}")).collect::<Vec<_>>(),
         "notes": notes(plan),
     });
@@ -80,6 +81,9 @@ fn result(plan: &Plan) -> Vec<Row> {
         ("memory per broker", size(plan.memory)),
         ("network per broker", format!("{received} in, {sent} out{when}, of {} Gbit/s", input.network_gbit)),
     ];
+    let [fewest, most] = plan.kafka_cores();
+    let kafka_cores = if fewest < most { format!("{fewest} to {most}") } else { most.to_string() };
+    rows.push(("Apache Kafka", format!("{kafka_cores} cores per broker without syncing, and memory for its heap")));
     if demand.uploads > 0.0 {
         let (stored, uploads, writes) =
             (size(demand.remote_storage), rate(demand.uploads), number(writes_per_day(plan)));
@@ -96,6 +100,7 @@ fn cluster_load(plan: &Plan) -> Vec<Row> {
     let [record, slack, storage, batch] =
         [demand.stored_record_bytes, demand.segment_slack, demand.storage, demand.batch_bytes].map(size);
     let retained = format!("{average} x {} x {replicas} replicas", time(input.seconds_on_disk()));
+    let journal = if demand.writes_per_replica > 1.0 { " x 2 with the journal" } else { "" };
     let upload = if demand.uploads > 0.0 { " + 1 upload" } else { "" };
     let costs: Vec<_> = demand.cpu_costs.iter().map(|(cause, cost)| format!("{} {cause}", number(*cost))).collect();
     let (costs, cores) = (costs.join(" + "), number(demand.busy_cores));
@@ -105,7 +110,7 @@ fn cluster_load(plan: &Plan) -> Vec<Row> {
         ("average", format!("{} records/s x {record} with framing = {average}", number(input.records_per_second))),
         ("peak", format!("{average} x {} = {peak}, in batches of {batch}{per_request}", input.peak)),
         ("disk space", format!("{retained} x {STORAGE_OVERHEAD} + {slack} of extra segments = {storage}")),
-        ("disk writes", format!("{peak} x {replicas} replicas = {writes}")),
+        ("disk writes", format!("{peak} x {replicas} replicas{journal} = {writes}")),
         ("network in", format!("{peak} x {replicas} replicas x {NETWORK_OVERHEAD} = {received}")),
         (
             "network out",
@@ -132,7 +137,8 @@ fn division(plan: &Plan) -> Vec<Row> {
     let [records, each, busy] =
         [input.records_per_second * input.peak, input.consumer_rate, demand.busy_cores].map(number);
     let [base, cache, memory] = [BASE_MEMORY, plan.page_cache, plan.memory].map(size);
-    let (writes, lag) = (rate(demand.disk_writes), time(input.lag_seconds));
+    let (writes, lag) = (rate(demand.disk_writes / demand.writes_per_replica), time(input.lag_seconds));
+    let syncing = number(sync_cores(input, plan.disks));
     let tiered =
         if plan.tiered_memory > 0.0 { format!(" + {} for tiering", size(plan.tiered_memory)) } else { String::new() };
     let group = match input.consumer_groups {
@@ -143,7 +149,12 @@ fn division(plan: &Plan) -> Vec<Row> {
     vec![
         ("consumers per group", group),
         ("partitions", format!("{least}, as a multiple of {brokers} -> {partitions}")),
-        ("cores", format!("{busy} / {serving_brokers} brokers / {UTILIZATION} -> {cores}")),
+        (
+            "cores",
+            format!(
+                "({busy} / {serving_brokers} brokers + {syncing} for syncing its disks) / {UTILIZATION} -> {cores}"
+            ),
+        ),
         ("page cache", format!("{writes} / {brokers} brokers x {lag} of lag = {cache}")),
         ("memory", format!("{base} + {cores} cores x {base} + {cache}{tiered} = {memory}")),
     ]

@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 fn input(line: &str) -> SizeArguments {
     let command = SizeArguments::augment_args(Command::new("size")).no_binary_name(true).args_override_self(true);
     // 100 MB/s: one record per batch, 100,000 bytes with framing.
-    let line = format!("--records-per-second 1000 --record-bytes 99929 --retention 1h {line}");
+    let line = format!("--records-per-second 1000 --record-bytes 99929 --retention 1h --racks {line}");
     SizeArguments::from_arg_matches(&command.try_get_matches_from(line.split_whitespace()).unwrap()).unwrap()
 }
 
@@ -29,6 +29,18 @@ fn each_resource_can_set_the_number_of_brokers() {
         let input = input(line);
         let plan = Plan::new(&input, &[]).unwrap();
         assert_eq!((plan.limited_by, plan.brokers), (resource, brokers), "{}", report::text(&plan));
+    }
+}
+
+#[test]
+fn without_racks_small_batches_are_written_twice_and_kafka_needs_the_same() {
+    for (line, factor) in [("--tls", 2.0), ("--tls --record-bytes 300KB", 1.0)] {
+        let (racks, syncing) = (input(line), SizeArguments { racks: false, ..input(line) });
+        let [racks, syncing] = [&racks, &syncing].map(|input| Plan::new(input, &[]).unwrap());
+        assert_eq!(syncing.demand.disk_writes, factor * racks.demand.disk_writes);
+        assert_eq!(syncing.demand.busy_cores > racks.demand.busy_cores, factor > 1.0);
+        assert_eq!((syncing.page_cache, syncing.kafka_cores()), (racks.page_cache, racks.kafka_cores()));
+        assert!(racks.kafka_cores()[0] >= racks.cores && report::text(&racks).contains("Apache Kafka"));
     }
 }
 
