@@ -126,6 +126,7 @@ copy_files() {
   # Renamed into place, because a broker may be running the old binary.
   does install -D "$staged/bin/corelog" "$root$prefix/bin/corelog.new"
   does mv -f "$root$prefix/bin/corelog.new" "$root$prefix/bin/corelog"
+  [ ! -e "$staged/bin/corelog-bench" ] || does install "$staged/bin/corelog-bench" "$root$prefix/bin/corelog-bench"
   remove_shared_files
   does mkdir -p "$root$prefix/share"
   # Unlike cp, this follows a link such as share/man -> ../man.
@@ -187,7 +188,7 @@ uninstall_all() {
   if [ -n "$tune" ] && [ -x "$root$share/scripts/tune.sh" ]; then
     TUNE_ROOT=$root "$root$share/scripts/tune.sh" revert ${dry:+--dry-run} | tail -1
   fi
-  does rm -f "$root$unit" "$root$prefix/bin/corelog"
+  does rm -f "$root$unit" "$root$prefix"/bin/corelog{,-bench}
   remove_shared_files
   [ ! -d "$root$share" ] || does rmdir --ignore-fail-on-non-empty "$root$share"
   echo "kept: $root$etc, $root$data${as_user:+, the user $user}"

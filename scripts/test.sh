@@ -255,7 +255,9 @@ start_simulations() {
 workspace=(--workspace --exclude corelog-clients)
 # At a low priority, on the CPU time that the other steps leave unused.
 start_release_build() {
-  start "release build" nice cargo build --release "${workspace[@]}" --bin corelog --bin simulation --bin quorum-simulation
+  local programs=(--bin corelog --bin simulation --bin quorum-simulation)
+  [[ $only == basic || $only == clients ]] || programs+=(--bin bench) # the packages have it
+  start "release build" nice cargo build --release "${workspace[@]}" "${programs[@]}"
 }
 with_clippy=()
 # The Rust tests and the debug programs. The build is the same with and without `all`, and includes Clippy's checks.

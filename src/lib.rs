@@ -9,7 +9,7 @@ pub mod broker;
 pub use {
     corelog_base as base,
     corelog_base::pattern,
-    corelog_cli::{bucket_restore, client, remote_ownership},
+    corelog_cli::{bucket_restore, client, commands::MetricsSource, profile, remote_ownership},
     corelog_cluster::{balancer, controller, peer},
     corelog_config as config, corelog_coordinator as coordinator, corelog_log as log, corelog_log_dirs as storage,
     corelog_metadata as metadata, corelog_mqtt as mqtt, corelog_protocol as protocol, corelog_record as record,

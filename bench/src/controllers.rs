@@ -82,7 +82,7 @@ impl Quorum {
                  broker.session.timeout.ms=3600000\n",
                 self.nodes.addresses[node]
             );
-            self.nodes.format(node, &properties, Command::new(&args.binary).arg("storage"))?;
+            self.nodes.format(node, &properties, Command::new(&args.binary).args(["storage", "format"]))?;
             self.spawn(node)?;
         }
         VOTERS.into_iter().try_for_each(|node| self.until_applied(node, 1))?;

@@ -1,5 +1,7 @@
 //! Options for running a workload: those that a campaign file sets per workload, and those of the command line.
 
+use crate::disks::FileSystem;
+use crate::profile::Profile;
 use crate::security::Security;
 use crate::server::Servers;
 use std::net::SocketAddr;
@@ -49,6 +51,15 @@ pub struct Setting {
     /// Security protocol of the client connections.
     #[arg(long, value_enum, default_value_t)]
     pub security: Security,
+    /// Give each broker a log directory on each of so many loop devices (needs root).
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=32))]
+    pub disks: Option<u8>,
+    /// The file system of these disks.
+    #[arg(long, value_enum, default_value_t, requires = "disks")]
+    pub file_system: FileSystem,
+    /// With --replicas: put each broker into a rack of its own.
+    #[arg(long)]
+    pub racks: bool,
     /// With --replicas: put this round-trip time between the brokers, with a relay in the bench.
     #[arg(long, value_parser = clap::value_parser!(u64).range(0..=1000))]
     pub rtt_ms: Option<u64>,
@@ -62,19 +73,22 @@ pub struct Setting {
 #[command(next_help_heading = "Servers and results")]
 pub struct Once {
     /// Address of a running broker to measure, instead of starting one. `steady` and `capacity` load its whole cluster.
-    #[arg(long, value_parser = host_and_port)]
-    pub address: Option<SocketAddr>,
-    /// Client properties file with the TLS and SASL settings for --address.
-    #[arg(long, requires = "address")]
+    #[arg(long, value_parser = crate::socket::host_and_port, group = "running")]
+    address: Option<SocketAddr>,
+    /// A connection that `corelog profile` has saved, instead of --address. Its admin listeners are the default of --metrics.
+    #[arg(long, value_name = "NAME", value_parser = Profile::load, group = "running")]
+    pub profile: Option<Profile>,
+    /// Client properties file with the TLS and SASL settings, and the login for --metrics.
+    #[arg(long, requires = "running")]
     pub command_config: Option<PathBuf>,
-    /// Process id of that broker on this machine, to measure CPU and memory.
-    #[arg(long, requires = "address", conflicts_with_all = ["metrics", "cgroup"])]
-    pub pid: Option<u32>,
-    /// Address of that broker's /metrics (host:port), to measure CPU and memory.
-    #[arg(long, requires = "address", conflicts_with = "cgroup")]
-    pub metrics: Option<SocketAddr>,
-    /// Control group of that broker (a directory below /sys/fs/cgroup), to measure CPU and memory.
-    #[arg(long, requires = "address")]
+    /// Process ids of the brokers on this machine, to measure CPU and memory.
+    #[arg(long, value_delimiter = ',', requires = "running", conflicts_with_all = ["metrics", "cgroup"])]
+    pub pid: Vec<u32>,
+    /// Where the brokers serve /metrics (host:port or a URL), to measure CPU and memory: admin listeners, or JMX exporters.
+    #[arg(long, value_delimiter = ',', requires = "running", conflicts_with = "cgroup")]
+    pub metrics: Vec<String>,
+    /// Control group of the brokers (a directory below /sys/fs/cgroup), to measure CPU and memory.
+    #[arg(long, requires = "running")]
     pub cgroup: Option<PathBuf>,
     /// Name of that broker in result tables.
     #[arg(long, default_value = "broker")]
@@ -107,10 +121,11 @@ pub struct Once {
     pub checkout: PathBuf,
 }
 
-fn host_and_port(text: &str) -> Result<SocketAddr, String> {
-    let (host, port) =
-        text.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?))).ok_or("expected HOST:PORT")?;
-    crate::socket::resolve(host.trim_matches(['[', ']']), port).map_err(|error| error.to_string())
+impl Once {
+    /// The running broker to measure. `None` if the bench starts its own.
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.address.or(self.profile.as_ref().map(|profile| profile.address))
+    }
 }
 
 pub fn key_value(text: &str) -> Result<(String, String), String> {

@@ -12,11 +12,16 @@ use std::{fs, io};
 /// Of every cluster.
 pub const CLUSTER_ID: &str = "ZGVmYXVsdC1iZW5jaC1pZA";
 
-/// Runs a program to its end.
-pub fn run_to_end(command: &mut Command) -> io::Result<()> {
+/// As `log.dirs` takes them.
+pub fn comma_separated(paths: &[PathBuf]) -> String {
+    Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(",")
+}
+
+/// Runs a program to its end, and returns its output.
+pub fn run_to_end(command: &mut Command) -> io::Result<String> {
     let output = command.output().map_err(|error| io::Error::other(format!("{command:?}: {error}")))?;
     match output.status.success() {
-        true => Ok(()),
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         false => Err(io::Error::other(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr)))),
     }
 }
@@ -25,7 +30,8 @@ pub fn run_to_end(command: &mut Command) -> io::Result<()> {
 pub struct Nodes {
     /// By node id.
     pub addresses: Vec<SocketAddr>,
-    dir: PathBuf,
+    /// Holds all their files.
+    pub dir: PathBuf,
     processes: BTreeMap<usize, Child>,
 }
 
@@ -42,14 +48,14 @@ impl Nodes {
         Ok(Self { addresses, dir, processes: BTreeMap::new() })
     }
 
-    /// Writes a node's properties, and formats its directory with `storage_tool`.
-    pub fn format(&self, node: usize, properties: &str, storage_tool: &mut Command) -> io::Result<()> {
+    /// Writes a node's properties, and formats its directories with `format_command`.
+    pub fn format(&self, node: usize, properties: &str, format_command: &mut Command) -> io::Result<()> {
         let common = format!(
             "node.id={node}\nlog.dirs={}\ncontroller.listener.names=CONTROLLER\ncorelog.admin.listener=\n",
             self.data(node).display()
         );
         fs::write(self.properties(node), common + properties)?;
-        run_to_end(storage_tool.args(["format", "-t", CLUSTER_ID, "-c"]).arg(self.properties(node)))
+        run_to_end(format_command.args(["-t", CLUSTER_ID, "-c"]).arg(self.properties(node))).map(drop)
     }
 
     /// Starts `command` with the node's properties.

@@ -1,8 +1,10 @@
 //! Starts a broker for a workload, with default settings except for ports, directories and replication.
 
 use crate::cpu;
-use crate::security::{self, Security};
-use crate::target::{Gauge, Target};
+use crate::disks::Disks;
+use crate::nodes::CLUSTER_ID;
+use crate::security::Security;
+use crate::target::{Gauge, MetricsServers, Target};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::borrow::Cow;
@@ -10,6 +12,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const ADMIN_LISTENER: &str = "corelog.admin.listener";
@@ -47,8 +50,8 @@ impl Kind {
 /// The servers that are measured in turn.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Servers {
-    /// Path of the corelog binary.
-    #[arg(long, default_value = "target/release/corelog")]
+    /// Path of the corelog binary; by default the one beside the bench.
+    #[arg(long, hide_default_value = true, default_value_os_t = std::env::current_exe().unwrap_or_default().with_file_name("corelog"))]
     pub binary: PathBuf,
     /// Directory with Apache Kafka's jars; if given, Apache Kafka is measured too.
     #[arg(long)]
@@ -96,6 +99,8 @@ pub struct Setup {
     pub shards: Option<u32>,
     /// How the load connects.
     pub security: Security,
+    /// Where its log directories are; none: in its own directory.
+    pub disks: Arc<Disks>,
     /// Lines of its file, beside ports and dirs.
     pub properties: Vec<(Cow<'static, str>, String)>,
 }
@@ -142,13 +147,15 @@ impl Server {
         if setup.security != Security::Plaintext {
             address.set_port(secured_port);
             listeners = format!("{listeners},SECURED://{address}");
-            properties = setup.security.listen(&dir, address)?;
+            properties = setup.security.listen(&dir, &[address])?;
         }
         properties.extend(setup.properties.clone());
+        let log_dirs = setup.disks.log_dirs("data", dir.join("data"));
+        properties.push(("log.dirs".into(), crate::nodes::comma_separated(&log_dirs)));
         let mut metrics = None;
         let command: Box<dyn Fn() -> Command> = match kind {
             Kind::Corelog(binary) => {
-                let (binary, dir) = (binary.clone(), dir.clone());
+                let binary = binary.clone();
                 properties.extend(setup.cores.map(|cores| ("corelog.cores".into(), cores.to_string())));
                 properties.extend(setup.shards.map(|shards| ("corelog.shards".into(), shards.to_string())));
                 // The default port may belong to another broker on this machine.
@@ -163,15 +170,13 @@ impl Server {
                         command.args(["--override", &format!("{key}={value}")]);
                     }
                     command.args(["--override", &format!("listeners={listeners}")]);
-                    command.args(["--override", &format!("log.dirs={}", dir.join("data").display())]);
                     command
                 })
             }
             Kind::Kafka(libs) => {
                 let java = java(libs);
                 let config = kafka_properties(&dir, &listeners, controller_port, &properties)?;
-                let id = "ZGVmYXVsdC1iZW5jaC1pZA";
-                let format = java(&["kafka.tools.StorageTool", "format", "-t", id, "-c", &config]).output()?;
+                let format = java(&["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", &config]).output()?;
                 if !format.status.success() {
                     return Err(io::Error::other(String::from_utf8_lossy(&format.stderr).into_owned()));
                 }
@@ -192,9 +197,9 @@ impl Server {
         let mut server =
             Self { child, command, setup: setup.clone(), dir, metrics, address, until_listening: Duration::ZERO };
         server.until_listening = server.await_listening(address)?;
-        if setup.security == Security::Full {
+        if setup.security.has_login() {
             server.await_listening(plain)?;
-            security::create_acls_and_quotas(plain)?;
+            setup.security.create_users_and_acls(plain, &[address])?;
         }
         Ok(server)
     }
@@ -210,9 +215,9 @@ impl Server {
         Ok(began.elapsed())
     }
 
-    /// Its log dir.
+    /// Its first log dir.
     pub fn data(&self) -> PathBuf {
-        self.dir.join("data")
+        self.setup.disks.log_dirs("data", self.dir.join("data")).remove(0)
     }
 
     /// Its process id.
@@ -223,7 +228,12 @@ impl Server {
     /// As what is loaded.
     pub fn target(&self) -> Target {
         let (gauge, until_listening) = (Gauge::Process(self.pid()), Some(self.until_listening));
-        Target { metrics: self.metrics, data: Some(self.data()), until_listening, ..Target::at(self.address, gauge) }
+        Target {
+            metrics: self.metrics.map(MetricsServers::at),
+            data: Some(self.data()),
+            until_listening,
+            ..Target::at(self.address, gauge)
+        }
     }
 
     /// Stops it and starts it on the same directory. Returns when the new process was started.
@@ -274,9 +284,8 @@ fn kafka_properties(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
          listeners={listeners},CONTROLLER://127.0.0.1:{controller}\n\
          advertised.listeners={listeners}\ncontroller.listener.names=CONTROLLER\n\
-         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\nlog.dirs={}\n\
-         offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n",
-        dir.join("data").display()
+         listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
+         offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n"
     );
     more.iter().for_each(|(key, value)| text.push_str(&format!("{key}={value}\n")));
     let path = dir.join("server.properties");

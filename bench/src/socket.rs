@@ -36,6 +36,13 @@ pub fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
     Ok(address)
 }
 
+/// [`resolve`] for `HOST:PORT`.
+pub fn host_and_port(text: &str) -> io::Result<SocketAddr> {
+    let parts = text.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    let (host, port) = parts.ok_or_else(|| io::Error::other("expected HOST:PORT"))?;
+    resolve(host.trim_matches(['[', ']']), port)
+}
+
 /// Connections to `address`, or to all, follow these client properties from now on. The host of `bootstrap.servers`, if
 /// there is one, is the broker's name in its certificate and its Kerberos principal.
 pub fn secure(address: Option<SocketAddr>, properties: &BTreeMap<String, String>) -> io::Result<()> {
@@ -51,11 +58,11 @@ pub fn secure(address: Option<SocketAddr>, properties: &BTreeMap<String, String>
     Ok(())
 }
 
-/// `--command-config`: for all connections.
-pub fn secure_by_file(path: &Path) -> io::Result<()> {
+/// The file of `--command-config`.
+pub fn read_properties(path: &Path) -> io::Result<BTreeMap<String, String>> {
     let read = std::fs::read(path).map_err(|e| e.to_string());
     let properties = read.and_then(|bytes| corelog::config::properties::parse(&bytes).map_err(|e| e.to_string()));
-    secure(None, &properties.map_err(|why| io::Error::other(format!("{}: {why}", path.display())))?)
+    properties.map_err(|why| io::Error::other(format!("{}: {why}", path.display())))
 }
 
 /// The server at `address` has ended.

@@ -3,9 +3,11 @@
 use crate::cgroup;
 use crate::cpu;
 use crate::load::Gate;
+use corelog::MetricsSource;
 use std::cell::Cell;
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -16,8 +18,8 @@ pub struct Target {
     pub address: SocketAddr,
     /// How what it uses is read.
     pub gauge: Gauge,
-    /// The address of its `/metrics`, if known.
-    pub metrics: Option<SocketAddr>,
+    /// Its `/metrics`, if known.
+    pub metrics: Option<MetricsServers>,
     /// Its log dir, where it lies on this machine.
     pub data: Option<PathBuf>,
     /// From the start of its process to its first connection, where we started it.
@@ -42,7 +44,8 @@ impl Target {
     /// # Errors
     /// The scrape failed.
     pub fn shard_counters(&self) -> io::Result<Option<ShardCounters>> {
-        let Some(text) = self.metrics.map(scrape).transpose()? else { return Ok(None) };
+        let Some(text) = self.metrics.as_ref().map(MetricsServers::scrape).transpose()? else { return Ok(None) };
+        let text = text.concat();
         let counters = sum(&text, "corelog_core_requests_total").zip(sum(&text, "corelog_core_hops_total"));
         Ok(counters.map(|(requests, hops)| ShardCounters { requests, hops }))
     }
@@ -66,8 +69,8 @@ pub enum Gauge {
     Processes(Vec<u32>),
     /// A group of processes of this machine: its directory below `/sys/fs/cgroup`.
     Group(PathBuf),
-    /// A remote broker's `/metrics`.
-    Metrics(SocketAddr),
+    /// The sum of remote brokers.
+    Metrics(MetricsServers),
     /// Nowhere: only what the client sees is known.
     Nothing,
 }
@@ -137,11 +140,14 @@ impl Gauge {
                 let (cpu, user, system) = (Some(usage.cpu), usage.user, usage.system);
                 Ok(Used { cpu, user, system, rss_bytes: usage.memory_bytes, ..here })
             }
-            Self::Metrics(address) => {
-                let text = scrape(*address)?;
-                let cpu = sample(&text, "process_cpu_seconds_total");
-                let cpu = cpu.ok_or_else(|| io::Error::other(format!("{address}/metrics has no CPU time")))?;
-                let rss = sample(&text, "process_resident_memory_bytes").map(|bytes| bytes as u64);
+            Self::Metrics(servers) => {
+                let texts = servers.scrape()?;
+                let cpu_of = |(text, address): (&String, &String)| {
+                    let missing = || io::Error::other(format!("the metrics of {address} have no CPU time"));
+                    sample(text, "process_cpu_seconds_total").ok_or_else(missing)
+                };
+                let cpu = texts.iter().zip(&servers.addresses).map(cpu_of).sum::<io::Result<f64>>()?;
+                let rss = texts.iter().map(|text| Some(sample(text, "process_resident_memory_bytes")? as u64)).sum();
                 Ok(Used { cpu: Some(cpu), rss_bytes: rss, ..Used::default() })
             }
             Self::Nothing => Ok(Used::default()),
@@ -230,21 +236,32 @@ impl Gate for Meter<'_> {
     }
 }
 
-/// The text of `http://address/metrics`.
-fn scrape(address: SocketAddr) -> io::Result<String> {
-    const ANSWER_MAX: u64 = 64 << 20;
-    let mut socket = TcpStream::connect_timeout(&address, Duration::from_secs(5))?;
-    socket.set_read_timeout(Some(Duration::from_secs(10)))?;
-    // In one piece: who answers at its first and closes would reset the connection at the second.
-    socket.write_all(format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\nConnection: close\r\n\r\n").as_bytes())?;
-    let mut answer = Vec::new();
-    socket.take(ANSWER_MAX).read_to_end(&mut answer)?;
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let status = answer.lines().next().unwrap_or_default().to_owned();
-    if status.split(' ').nth(1) != Some("200") {
-        return Err(io::Error::other(format!("{address}/metrics returned {status:?}")));
+/// Prometheus endpoints, and the client properties with their login and trust store.
+#[derive(Clone)]
+pub struct MetricsServers {
+    /// `host:port` or a URL.
+    pub addresses: Vec<String>,
+    /// As those of `corelog top`.
+    pub properties: BTreeMap<String, String>,
+}
+
+impl MetricsServers {
+    /// One without TLS or a login.
+    pub fn at(address: SocketAddr) -> Self {
+        Self { addresses: vec![address.to_string()], properties: BTreeMap::new() }
     }
-    Ok(answer)
+
+    fn scrape(&self) -> io::Result<Vec<String>> {
+        let scrape = |address: &String| MetricsSource::new(address, &self.properties).map_err(io::Error::other)?.text();
+        self.addresses.iter().map(scrape).collect()
+    }
+}
+
+/// The properties may hold passwords.
+impl std::fmt::Debug for MetricsServers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.addresses.fmt(f)
+    }
 }
 
 /// The value of a metric without labels.
@@ -262,6 +279,7 @@ fn sum(text: &str, name: &str) -> Option<f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{Read, Write};
     use std::net::TcpListener;
 
     fn answering(answer: &'static str) -> SocketAddr {
@@ -276,12 +294,13 @@ mod tests {
     }
 
     #[test]
-    fn a_remote_broker_tells_its_cpu_and_memory_in_its_metrics() {
+    fn the_cpu_and_memory_of_remote_brokers_are_summed() {
         let text = "HTTP/1.1 200 OK\r\n\r\n# TYPE process_cpu_seconds_total counter\n\
                     process_cpu_seconds_total 12.5\nprocess_resident_memory_bytes 31457280\n";
-        let used = Gauge::Metrics(answering(text)).read().unwrap();
-        assert_eq!((used.cpu, used.rss_bytes, used.user), (Some(12.5), Some(31_457_280), None));
-        let later = Used { cpu: Some(13.0), rss_bytes: Some(5), ..Used::default() }.since(used);
+        let addresses = [text, text].map(|text| answering(text).to_string()).into();
+        let used = Gauge::Metrics(MetricsServers { addresses, properties: BTreeMap::new() }).read().unwrap();
+        assert_eq!((used.cpu, used.rss_bytes, used.user), (Some(25.0), Some(62_914_560), None));
+        let later = Used { cpu: Some(25.5), rss_bytes: Some(5), ..Used::default() }.since(used);
         assert_eq!((later.cpu, later.rss_bytes), (Some(0.5), Some(5)));
     }
 
@@ -289,7 +308,9 @@ mod tests {
     fn shard_counters_are_summed_and_absent_from_other_brokers() {
         let counters = |text| {
             let address = answering(text);
-            Target { metrics: Some(address), ..Target::at(address, Gauge::Nothing) }.shard_counters().unwrap()
+            Target { metrics: Some(MetricsServers::at(address)), ..Target::at(address, Gauge::Nothing) }
+                .shard_counters()
+                .unwrap()
         };
         let text = "HTTP/1.1 200 OK\r\n\r\n# TYPE corelog_core_hops_total counter\n\
                     corelog_core_hops_total{core=\"0\"} 3\ncorelog_core_hops_total{core=\"1\"} 4\n\
@@ -302,7 +323,7 @@ mod tests {
     fn metrics_that_are_none_are_an_error() {
         for (answer, said) in [("HTTP/1.1 404 Not Found\r\n\r\n", "404"), ("HTTP/1.1 200 OK\r\n\r\nx 1\n", "CPU time")]
         {
-            let error = Gauge::Metrics(answering(answer)).read().unwrap_err().to_string();
+            let error = Gauge::Metrics(MetricsServers::at(answering(answer))).read().unwrap_err().to_string();
             assert!(error.contains(said), "{error}");
         }
     }

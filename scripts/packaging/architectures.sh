@@ -36,7 +36,7 @@ cargo_for() {
 
 # build_release ARCHITECTURE: prints the program's path. Runs in the checkout.
 build_release() {
-  cargo_for "$1" build --release --bin corelog >&2 || exit
+  cargo_for "$1" build --release -p corelog -p bench --bins >&2 || exit
   local directory=${CARGO_TARGET_DIR:-target}
   is_native "$1" || directory+=/$1-unknown-linux-gnu
   realpath -e "$directory/release/corelog"

@@ -11,7 +11,7 @@ stage_stripped() {
   architecture=$(architecture_of "$1") && emulator=$(emulator_for "$architecture") || exit
   is_native "$architecture" || strip=$architecture-linux-gnu-strip
   EMULATOR=$emulator "$packaging/stage.sh" "$1" "$2"
-  "$strip" "$2/bin/corelog"
+  "$strip" "$2"/bin/*
 }
 
 # write_unit PREFIX DIR: the service of a package, from the staged files

@@ -39,7 +39,7 @@ if [ -d /run/systemd/system ]; then systemctl daemon-reload || true; fi
 [ "$1" -ne 0 ] || echo "/etc/corelog, /var/lib/corelog and the user corelog were kept."
 
 %files
-/usr/bin/corelog
+/usr/bin/corelog*
 /usr/lib/systemd/system/corelog.service
 /usr/share/corelog
 /usr/share/man/man1/*

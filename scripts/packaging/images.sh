@@ -40,6 +40,7 @@ scratch=$(mktemp -d); trap 'rm -rf "$scratch"' EXIT
 mkdir "$scratch/binary"
 strip='strip'; is_native "$architecture" || strip=$architecture-linux-gnu-strip
 "$strip" -o "$scratch/binary/corelog" "$binary"
+[ ! -f "${binary%/*}/bench" ] || "$strip" -o "$scratch/binary/bench" "${binary%/*}/bench"
 
 names=()
 # The stages that name a user are the images.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes docs/THIRD_PARTY_NOTICES.txt: the licences of the crates that are linked into corelog.
+"""Writes docs/THIRD_PARTY_NOTICES.txt: the licences of the crates that are linked into corelog and its bench.
 
 Fails if a crate has a licence that is not accepted. With a file as argument, writes there instead."""
 
@@ -42,7 +42,7 @@ def cargo(*arguments: str) -> str:
 def dependency_tree() -> list[tuple[int, str, str]]:
     """The depth, name and version of each linked crate, with its dependencies after it."""
     # `cargo metadata` alone would count the dependencies that only the tests' features enable.
-    tree = cargo("tree", "-p", "corelog", "-e", "normal,no-proc-macro", "--prefix", "depth", *(f"--target={it}" for it in TARGETS))
+    tree = cargo("tree", "-p", "corelog", "-p", "bench", "-e", "normal,no-proc-macro", "--prefix", "depth", *(f"--target={it}" for it in TARGETS))
     return [(int(depth), name, version) for depth, name, version in re.findall(r"^(\d+)(\S+) v(\S+)", tree, re.M)]
 
 

@@ -3,7 +3,7 @@
 # notices, a bill of materials and checksums (docs/CONTRIBUTING.md#making-a-release).
 #   release.sh [OPTIONS]
 #     --output DIR        an empty or new directory (default: target/release-files/VERSION)
-#     --binary FILE       packages this build of the checkout; once for each architecture.
+#     --binary FILE       packages this build of the checkout, and the bench beside it; once for each architecture.
 #                         Without it, x86-64 and arm64 are built with the profile "release"
 #     --base-image NAME   a Debian image in Podman's storage to build the images on, for one architecture. Without it, one is pulled
 #     --no-images         does not build the images
@@ -44,6 +44,7 @@ check_binary() {
       *) fail "$1 needs $library, which a server may lack" ;;
     esac
   done
+  [ -f "${1%/*}/bench" ] || fail "there is no bench beside $1: cargo build --release -p corelog -p bench"
   actual=$(version_of "$1")
   [ "$actual" = "$version" ] || fail "$1 has the version $actual, but the checkout has $version"
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Lays out what every installation has, for the packages, the archive, the image and install.sh.
 #   stage.sh BINARY DIR     creates DIR/bin and DIR/share; all links are relative
+# The bench is taken from beside BINARY, if it was built.
 # The binary writes the man pages. EMULATOR is the command that runs one of another architecture.
 set -euo pipefail
 [ $# -eq 2 ] || { echo "usage: $0 BINARY DIR" >&2; exit 2; }
@@ -10,6 +11,7 @@ read -ra emulator <<<"${EMULATOR:-}"
 umask 022
 
 install -D "$binary" "$prefix/bin/corelog"
+[ ! -f "${binary%/*}/bench" ] || install "${binary%/*}/bench" "$prefix/bin/corelog-bench"
 install -D -t "$share/scripts" "$checkout"/scripts/{kafka-*,corelog-env,tune,install}.sh
 install -D -t "$share/scripts/packaging" "$checkout"/scripts/packaging/{link-tools,next-steps,set-up-service}.sh
 ln -s ../../../bin/corelog "$share/scripts/corelog"

@@ -44,7 +44,7 @@ def test_the_packages_and_the_archive_hold_the_same_files(tmp_path: Path) -> Non
         tar -xpf "$3" -C archive --strip-components=1"""
     run(["bash", "-eo", "pipefail", "-c", unpack, "bash", released("*.deb"), released("*.rpm"), released("*.tar.gz")], cwd=tmp_path)
     archive, deb, rpm = (contents(tmp_path / prefix) for prefix in ("archive", "deb/usr", "rpm/usr"))
-    assert {"bin/corelog", "share/corelog/doc/THIRD_PARTY_NOTICES.txt", "share/man/man1/corelog.1.gz"} <= archive.keys()
+    assert {"bin/corelog", "bin/corelog-bench", "share/corelog/doc/THIRD_PARTY_NOTICES.txt", "share/man/man1/corelog.1.gz"} <= archive.keys()
 
     unit = "lib/systemd/system/corelog.service"
     assert "ExecStart=/usr/bin/corelog " in (tmp_path / "rpm/usr" / unit).read_text()

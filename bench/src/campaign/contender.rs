@@ -2,15 +2,19 @@
 
 use crate::campaign::plan::Item;
 use crate::cgroup::MemoryGroup;
+use crate::disks::Disks;
 use crate::floor::Floor;
 use crate::how::{Once, Setting};
 use crate::replication::{BROKERS, Cluster, ClusterSetup};
 use crate::security::Security;
 use crate::server::{Kind, Server, Setup};
-use crate::target::{Gauge, Target};
+use crate::socket;
+use crate::target::{Gauge, MetricsServers, Target};
 use crate::workload::Workload;
 use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 /// Who serves.
 pub enum Contender {
@@ -45,26 +49,19 @@ impl Contender {
 pub fn of(once: &Once, item: &Item, workload: &Workload, kept: &mut Vec<Contender>) -> io::Result<Vec<Contender>> {
     let setting = workload.how().setting;
     let mut all = Vec::new();
-    if setting.rtt_ms.is_some() && (once.address.is_some() || workload.work().replicas() == 1) {
-        return Err(io::Error::other("--rtt-ms needs --replicas, and brokers that the bench starts"));
+    if (setting.rtt_ms.is_some() || setting.racks) && (once.address().is_some() || workload.work().replicas() == 1) {
+        return Err(io::Error::other("--rtt-ms and --racks need --replicas, and brokers that the bench starts"));
     }
-    if let Some(address) = once.address {
-        if setting.security != Security::Plaintext {
+    if let Some(address) = once.address() {
+        if setting.security != Security::Plaintext || setting.disks.is_some() {
             return Err(io::Error::other(
-                "--security applies only to brokers that the bench starts: with --address, use --command-config",
+                "--security and --disks apply only to brokers that the bench starts: with --address, use --command-config",
             ));
         }
-        once.command_config.as_deref().map_or(Ok(()), crate::socket::secure_by_file)?;
-        let gauge = match (once.pid, once.metrics, &once.cgroup) {
-            (Some(pid), ..) => Gauge::Process(pid),
-            (_, Some(metrics), _) => Gauge::Metrics(metrics),
-            (.., Some(dir)) => Gauge::Group(dir.clone()),
-            _ => Gauge::Nothing,
-        };
-        all.push(Contender::Other(once.label.clone(), Target { metrics: once.metrics, ..Target::at(address, gauge) }));
-        return Ok(all);
+        return Ok(vec![Contender::Other(once.label.clone(), running(once, address)?)]);
     }
     let suits_kfake = setting.security == Security::Plaintext
+        && setting.disks.is_none()
         && setting.properties.iter().all(|(key, _)| key == "corelog.flush.mode")
         && workload.work().replicas() == 1
         && !workload.work().needs_initial_rebalance_delay();
@@ -79,8 +76,9 @@ pub fn of(once: &Once, item: &Item, workload: &Workload, kept: &mut Vec<Contende
         }
         all.push(contender);
     }
-    // The floors are bare loops on one core, without TLS or a relay.
-    if !once.no_floor && item.wants("floor") && setting.rtt_ms.is_none() && setting.security == Security::Plaintext {
+    // The floors are bare loops on one core, without TLS, a relay or several disks.
+    let has_floor = setting.rtt_ms.is_none() && setting.security == Security::Plaintext && setting.disks.is_none();
+    if !once.no_floor && item.wants("floor") && has_floor {
         let work = workload.work();
         if setting.cores == Some(1) {
             all.extend(work.floor()?.map(Contender::Floor));
@@ -89,6 +87,26 @@ pub fn of(once: &Once, item: &Item, workload: &Workload, kept: &mut Vec<Contende
         all.extend(work.bare_broker_partitions().map(|partitions| Contender::BareBroker { partitions }));
     }
     Ok(all)
+}
+
+/// A cluster that runs already. All connections follow its client properties from now on.
+fn running(once: &Once, address: SocketAddr) -> io::Result<Target> {
+    let mut properties = once.profile.as_ref().map(|profile| profile.properties.clone()).unwrap_or_default();
+    properties.extend(once.command_config.as_deref().map(socket::read_properties).transpose()?.unwrap_or_default());
+    socket::secure(None, &properties)?;
+    let of_profile = once.profile.as_ref().filter(|_| once.metrics.is_empty()).map(|profile| &profile.admin_servers);
+    let addresses = of_profile.unwrap_or(&once.metrics).clone();
+    let metrics = (!addresses.is_empty()).then_some(MetricsServers { addresses, properties });
+    let gauge = match (&once.pid[..], &once.cgroup, &metrics) {
+        ([_, ..], ..) => Gauge::Processes(once.pid.clone()),
+        (_, Some(dir), _) => Gauge::Group(dir.clone()),
+        (.., Some(servers)) => Gauge::Metrics(servers.clone()),
+        _ => {
+            eprintln!("The brokers' CPU and memory are not measured: give --metrics, --pid or --cgroup.");
+            Gauge::Nothing
+        }
+    };
+    Ok(Target { metrics, ..Target::at(address, gauge) })
 }
 
 /// Equal for workloads that can run on the same brokers.
@@ -113,12 +131,12 @@ fn own(kind: &Kind, once: &Once, workload: &Workload) -> io::Result<Contender> {
     let Needs { setting, is_cluster } = Needs::of(workload);
     if is_cluster
         && (workload.work().replicas() > BROKERS.len()
-            || setting.security != Security::Plaintext
+            || (setting.security != Security::Plaintext && setting.rtt_ms.is_some())
             || setting.memory.is_some()
             || setting.shards.is_some())
     {
         return Err(io::Error::other(
-            "the bench's own cluster has three brokers, and takes no --security, --memory or --shards",
+            "the bench's own cluster has three brokers, and takes no --memory, no --shards, and no --security with --rtt-ms",
         ));
     }
     // A heap of 1 GB is not what is compared.
@@ -127,13 +145,21 @@ fn own(kind: &Kind, once: &Once, workload: &Workload) -> io::Result<Contender> {
     let setup = Setup {
         group: group.as_ref().map(MemoryGroup::entrance),
         security: setting.security,
+        disks: Arc::new(Disks::mount(&once.servers.dir, setting.disks.map_or(0, usize::from), setting.file_system)?),
         cores: setting.cores.map(|cores| cores as usize),
         shards: setting.shards,
         properties: setting.properties.into_iter().map(|(key, value)| (key.into(), value)).collect(),
     };
     if is_cluster {
         let (binary, dir) = (&once.servers.binary, &once.servers.dir);
-        let setup = ClusterSetup { binary, dir, controller: kind.clone(), brokers: setup, rtt_ms: setting.rtt_ms };
+        let setup = ClusterSetup {
+            binary,
+            dir,
+            controller: kind.clone(),
+            brokers: setup,
+            rtt_ms: setting.rtt_ms,
+            has_racks: setting.racks,
+        };
         return Cluster::start(kind.clone(), &setup).map(Contender::Cluster);
     }
     let server = Server::start_in(kind, &once.servers.dir, &setup)?;

@@ -53,6 +53,7 @@ pub enum Program {
     Replication,
     Controllers,
     Compressed,
+    Apis,
     Faults,
     Isolation,
     Mqtt,

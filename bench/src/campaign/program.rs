@@ -27,6 +27,7 @@ impl Program {
     fn command(self, item: &Item, once: &Once, rounds: usize) -> io::Result<Command> {
         let servers = &once.servers;
         let name = match self {
+            Self::Apis => "apis",
             Self::Console => "console",
             Self::Faults => "faults",
             Self::Isolation => "isolation",
@@ -57,7 +58,9 @@ impl Program {
             }
         };
         let mut command = script(name, once)?;
-        if let Some(libs) = servers.kafka_libs.as_ref().filter(|_| self == Self::Isolation && item.wants("Kafka")) {
+        if let Some(libs) =
+            servers.kafka_libs.as_ref().filter(|_| matches!(self, Self::Apis | Self::Isolation) && item.wants("Kafka"))
+        {
             command.arg("--kafka-libs").arg(libs);
         }
         Ok(command)
@@ -88,7 +91,7 @@ pub fn script(name: &str, once: &Once) -> io::Result<Command> {
 
 /// Also returns what the command has written to its file of figures.
 pub fn run_with_figures(command: &mut Command, once: &Once) -> io::Result<(Output, String)> {
-    if once.address.is_some() {
+    if once.address().is_some() {
         return Err(io::Error::other("this workload starts its own servers, and cannot use --address"));
     }
     let file = absolute(&once.servers.dir)?.join(format!("bench-figures-{}", std::process::id()));

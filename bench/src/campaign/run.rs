@@ -164,7 +164,7 @@ impl<'a> Campaign<'a> {
     fn load(&mut self, item: &Item, workload: &Workload, rounds: RangeInclusive<usize>) -> io::Result<()> {
         let (once, work, needs) = (self.once, workload.work(), Needs::of(workload));
         // The generator has the CPUs that the brokers leave, or else the last one.
-        let is_remote = once.address.is_some_and(|address| !address.ip().is_loopback());
+        let is_remote = once.address().is_some_and(|address| !address.ip().is_loopback());
         cpu::run_from(if is_remote {
             0
         } else {

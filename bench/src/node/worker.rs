@@ -30,7 +30,9 @@ pub fn run(args: &Args) -> io::Result<()> {
         Some(id) => return Err(io::Error::other(format!("core {id} is not available"))),
         None => on_last_core(),
     }
-    args.command_config.as_deref().map_or(Ok(()), crate::socket::secure_by_file)?;
+    if let Some(path) = &args.command_config {
+        crate::socket::secure(None, &crate::socket::read_properties(path)?)?;
+    }
     let listener = TcpListener::bind(args.listen)?;
     println!("{}", listener.local_addr()?);
     loop {

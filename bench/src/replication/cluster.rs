@@ -2,8 +2,9 @@
 
 use super::{Args, relay};
 use crate::leaders::metadata;
-use crate::nodes::Nodes;
+use crate::nodes::{Nodes, comma_separated};
 use crate::poll::{WAIT_MAX, connect, wait_until};
+use crate::security::Security;
 use crate::server::{Kind, Setup, java};
 use crate::target::{Gauge, Target};
 use crate::{cpu, kafka, warm_up};
@@ -15,7 +16,7 @@ use corelog::protocol::messages::{
 };
 use corelog::protocol::{ApiKey, Message};
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,6 +34,8 @@ pub struct Cluster {
     controller: Kind,
     brokers: Setup,
     rtt_ms: Arc<AtomicU64>,
+    /// By node id: the listener behind the relay, or the secured one.
+    second_addresses: Vec<SocketAddr>,
 }
 
 /// How a cluster is started.
@@ -44,19 +47,27 @@ pub struct ClusterSetup<'a> {
     /// The CPUs that the brokers share, and the properties of all nodes.
     pub brokers: Setup,
     pub rtt_ms: Option<u64>,
+    /// Each broker is in a rack of its own.
+    pub has_racks: bool,
 }
 
 impl Cluster {
     /// Returns when all brokers are unfenced.
     pub fn start(kind: Kind, setup: &ClusterSetup<'_>) -> io::Result<Self> {
         let mut nodes = Nodes::new(setup.dir, 8)?;
-        let behind_relays = nodes.addresses.split_off(4);
-        let rtt_ms = Arc::new(setup.rtt_ms.unwrap_or_default().into());
-        let mut cluster =
-            Self { kind, nodes, controller: setup.controller.clone(), brokers: setup.brokers.clone(), rtt_ms };
-        (0..4).try_for_each(|node| cluster.format(node, behind_relays[node], setup))?;
+        let second_addresses = nodes.addresses.split_off(4);
+        let (rtt_ms, mut brokers) = (Arc::new(setup.rtt_ms.unwrap_or_default().into()), setup.brokers.clone());
+        let security = brokers.security;
+        if security != Security::Plaintext {
+            brokers.properties.extend(security.listen(&nodes.dir, &second_addresses[1..])?);
+        }
+        let mut cluster = Self { kind, nodes, controller: setup.controller.clone(), brokers, rtt_ms, second_addresses };
+        (0..4).try_for_each(|node| cluster.format(node, setup))?;
         cluster.start_nodes(&[0])?;
         cluster.start_nodes(&BROKERS)?;
+        if security.has_login() {
+            security.create_users_and_acls(cluster.nodes.addresses[1], &cluster.second_addresses[1..])?;
+        }
         Ok(cluster)
     }
 
@@ -68,32 +79,45 @@ impl Cluster {
     /// All brokers together.
     pub fn target(&self) -> Target {
         let gauge = Gauge::Processes(BROKERS.map(|node| self.nodes.pid(node)).into());
-        Target { data: Some(self.nodes.data(1)), ..Target::at(self.nodes.addresses[1], gauge) }
+        let addresses =
+            if self.brokers.security == Security::Plaintext { &self.nodes.addresses } else { &self.second_addresses };
+        Target { data: self.log_dirs(1).into_iter().next(), ..Target::at(addresses[1], gauge) }
     }
 
-    fn format(&self, node: usize, behind_relay: SocketAddr, setup: &ClusterSetup<'_>) -> io::Result<()> {
+    fn log_dirs(&self, broker: usize) -> Vec<PathBuf> {
+        self.brokers.disks.log_dirs(&format!("{broker}.data"), self.nodes.data(broker))
+    }
+
+    fn format(&self, node: usize, setup: &ClusterSetup<'_>) -> io::Result<()> {
         let (role, listener) = if node == 0 { ("controller", "CONTROLLER") } else { ("broker", "PLAINTEXT") };
         let mut listeners = format!("{listener}://{}", self.nodes.addresses[node]);
-        if setup.rtt_ms.is_some() && node > 0 {
-            let relay = relay::start(behind_relay, self.rtt_ms.clone())?;
+        let second = self.second_addresses[node];
+        if self.brokers.security != Security::Plaintext && node > 0 {
+            listeners = format!("{listeners},SECURED://{second}\ninter.broker.listener.name=SECURED");
+        } else if setup.rtt_ms.is_some() && node > 0 {
+            let relay = relay::start(second, self.rtt_ms.clone())?;
             listeners = format!(
-                "{listeners},PEER://{behind_relay}\nadvertised.listeners={listeners},PEER://{relay}\n\
+                "{listeners},PEER://{second}\nadvertised.listeners={listeners},PEER://{relay}\n\
                  inter.broker.listener.name=PEER\n\
                  listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,PEER:PLAINTEXT"
             );
         }
-        let text = format!(
+        let mut text = format!(
             "process.roles={role}\ncontroller.quorum.voters=0@{}\nlisteners={listeners}\n\
              min.insync.replicas=2\nlog.retention.ms=-1\n\
              log.segment.delete.delay.ms=100\nlog.initial.task.delay.ms=100\n{}\n",
             self.nodes.addresses[0],
             Vec::from_iter(self.brokers.properties.iter().map(|(key, value)| format!("{key}={value}"))).join("\n"),
         );
+        if node > 0 {
+            text += &format!("log.dirs={}\n", comma_separated(&self.log_dirs(node)));
+            text.extend(setup.has_racks.then(|| format!("broker.rack=rack{node}\n")));
+        }
         let (mut command, tool) = match &self.controller {
             Kind::Kafka(libs) if node == 0 => (java(libs)(&["-XX:TieredStopAtLevel=1"]), "kafka.tools.StorageTool"),
             _ => (Command::new(setup.binary), "storage"),
         };
-        self.nodes.format(node, &text, command.arg(tool))
+        self.nodes.format(node, &text, command.args([tool, "format"]))
     }
 
     /// Returns when they serve.

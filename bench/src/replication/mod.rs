@@ -116,7 +116,14 @@ fn measure(kind: Kind, args: &Args, figures: &mut Figures) -> io::Result<()> {
     let controller = if args.own_controller { kind.clone() } else { Kind::Kafka(args.kafka_libs.clone()) };
     let properties = args.overrides.iter().map(|(key, value)| (key.clone().into(), value.clone())).collect();
     let brokers = Setup { properties, ..Setup::default() };
-    let setup = ClusterSetup { binary: &args.binary, dir: &args.dir, controller, brokers, rtt_ms: args.rtt_ms };
+    let setup = ClusterSetup {
+        binary: &args.binary,
+        dir: &args.dir,
+        controller,
+        brokers,
+        rtt_ms: args.rtt_ms,
+        has_racks: false,
+    };
     let mut cluster = Cluster::start(kind, &setup)?;
     for row in args.rows.iter().collect::<std::collections::BTreeSet<_>>() {
         eprintln!("{name}, after {} s: {row:?}", began.elapsed().as_secs());

@@ -1,6 +1,6 @@
 # From the repository's root: docker build -t corelog -f scripts/packaging/container/Dockerfile .
 # Add --target drop-in or --target drop-in-bitnami for an image that replaces Kafka's (docs/start/CONTAINERS.md).
-# Add --build-context binary=DIR to take the program DIR/corelog instead of compiling it. With Podman, add --format docker.
+# Add --build-context binary=DIR to take the programs DIR/corelog and DIR/bench instead of compiling them. With Podman, add --format docker.
 # A release has an image of each stage that names a USER (../images.sh).
 ARG BUILD_IMAGE=docker.io/library/rust:1.100-bookworm
 ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
@@ -8,16 +8,16 @@ ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
 FROM ${BUILD_IMAGE} AS build
 WORKDIR /corelog
 COPY . .
-RUN cargo build --locked --release --bin corelog \
- && strip target/release/corelog
+RUN cargo build --locked --release -p corelog -p bench --bins \
+ && strip target/release/corelog target/release/bench
 
 # A build context of the same name replaces this stage, and nothing is compiled.
 FROM scratch AS binary
-COPY --from=build /corelog/target/release/corelog /corelog
+COPY --from=build /corelog/target/release/corelog /corelog/target/release/bench /
 
 FROM ${BASE_IMAGE} AS staged
 COPY . /checkout
-COPY --from=binary /corelog /ready/corelog
+COPY --from=binary /corelog /benc[h] /ready/
 # A downloaded file may have lost its mode.
 RUN chmod 755 /ready/corelog && /checkout/scripts/packaging/stage.sh /ready/corelog /staged
 

@@ -10,7 +10,7 @@ pub mod commands;
 pub mod control;
 pub mod deployment;
 pub mod doctor;
-mod profile;
+pub mod profile;
 pub mod registry_client;
 pub mod remote_ownership;
 mod service;

@@ -72,6 +72,8 @@ pub struct Cell {
     pub figure: String,
     /// Of those rows, keeps only the one with this ratio of corelog to Kafka.
     pub worst: Option<Worst>,
+    /// With `worst`, keeps so many rows instead of one.
+    pub keep: Option<usize>,
     /// Divides by this server's figure of the same round.
     pub over: String,
 }
@@ -100,6 +102,7 @@ impl Table {
             server: last(|it| &it.server).unwrap_or_else(|| "corelog".to_owned()),
             figure: parts.map(|it| it.figure.as_str()).concat(),
             worst: None,
+            keep: None,
             over: last(|it| &it.over).unwrap_or_default(),
         }
     }

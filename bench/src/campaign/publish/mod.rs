@@ -40,7 +40,8 @@ pub struct PublishArgs {
 
 pub fn publish(args: &PublishArgs) -> io::Result<()> {
     let json = args.once.json.clone().unwrap_or_else(|| args.once.servers.binary.with_file_name("bench-runs.jsonl"));
-    let once = Once { json: Some(json.clone()), keep_brokers: true, ..args.once.clone() };
+    let mut once = args.once.clone();
+    (once.json, once.keep_brokers) = (Some(json.clone()), true);
     let mut manual = Manual::read(&once.checkout.join(MANUAL))?;
     // As flags of the workloads, they decide which saved runs can be resumed.
     let mut flags = Vec::from_iter(args.set.iter().map(|(key, value)| format!("--{}={value}", key.replace('_', "-"))));
@@ -93,7 +94,8 @@ pub fn publish(args: &PublishArgs) -> io::Result<()> {
 
 /// The versions that are compared, and a checksum of corelog.
 fn identify(once: &Once) -> io::Result<(String, u32)> {
-    let (binary, is_whole) = (&once.servers.binary, once.address.is_none() && once.nodes.is_empty() && !once.no_floor);
+    let (binary, is_whole) =
+        (&once.servers.binary, once.address().is_none() && once.nodes.is_empty() && !once.no_floor);
     let libs = once.servers.kafka_libs.as_ref().filter(|_| is_whole);
     let libs = libs
         .ok_or_else(|| io::Error::other("publish needs --kafka-libs, and takes no --address, --nodes or --no-floor"))?;

@@ -98,8 +98,9 @@ impl<'a> Renderer<'a> {
             let over_kafka = Cell { over: "Kafka".to_owned(), ..Cell::default() };
             let sign = if matches!(worst, Worst::Highest) { 1.0 } else { -1.0 };
             let ranked = |row: Cell| Some((sign * self.spread(&self.table.cell(&row, &over_kafka))?.median, row));
-            rows =
-                Vec::from_iter(rows.into_iter().filter_map(ranked).max_by(|a, b| a.0.total_cmp(&b.0)).map(|it| it.1));
+            let mut ranked = Vec::from_iter(rows.into_iter().filter_map(ranked));
+            ranked.sort_by(|a, b| b.0.total_cmp(&a.0));
+            rows = ranked.into_iter().take(row.keep.unwrap_or(1)).map(|it| it.1).collect();
         }
         // Left as it is, the row is reported as one without figures.
         if rows.is_empty() { vec![row.clone()] } else { rows }

@@ -38,6 +38,7 @@ use std::io;
 pub use connect::{Connect, ConnectAnyNode};
 pub use output::{Output, Streams};
 pub use table::TOOLS;
+pub use top::Source as MetricsSource;
 
 /// A tool: `corelog NAME`, and the script that calls it.
 pub struct Tool {

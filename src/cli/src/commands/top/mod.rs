@@ -16,7 +16,7 @@ use corelog_ring::{clock, plain};
 use diagnosis::Diagnosis;
 use report::Report;
 use screen::Layout;
-use source::Source;
+pub use source::Source;
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -64,6 +64,11 @@ impl Source {
         Ok(Self { url, agent, authorization, previous: None })
     }
 
+    /// The text of `/metrics`, from any server.
+    pub fn text(&mut self) -> std::io::Result<String> {
+        self.scrape().map_err(|error| std::io::Error::other(self.explain(&error)))
+    }
+
     /// Whether the node answers.
     pub fn probe(&self) -> Result<(), String> {
         self.get(&self.url).map(drop).map_err(|error| self.explain(&error))
