@@ -16,6 +16,8 @@ use std::time::Duration;
 const REPORT_VALID_FOR: Duration = REPORT_INTERVAL.saturating_mul(2);
 /// Cores that an overload needed are left alone for so long: the next burst may follow.
 const COOL_DOWN: Duration = Duration::from_secs(5);
+/// A core that other threads have starved counts as full for so long. Once relieved it looks idle, and would get its work back.
+const STARVED_FOR: Duration = Duration::from_secs(20);
 /// After an abandoned move. It doubles with each further one, since each pauses requests for nothing.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 
@@ -24,6 +26,7 @@ struct CoreState {
     report: CoreLoad,
     valid_until: Instant,
     cool_down_until: Instant,
+    starved_until: Instant,
 }
 
 /// Empty on the other cores.
@@ -36,11 +39,14 @@ pub(in crate::shard) struct Balancer {
 }
 
 impl Balancer {
-    pub(super) fn take_report(&self, core: ShardIndex, report: CoreLoad, now: Instant) {
+    pub(super) fn take_report(&self, core: ShardIndex, report: CoreLoad, is_starved: bool, now: Instant) {
         self.has_overload.update(|before| before || report.load > OVERLOADED);
         self.has_report.set(true);
         if let Some(state) = self.cores.borrow_mut().get_mut(core.0) {
             (state.report, state.valid_until) = (report, now.plus(REPORT_VALID_FOR));
+            if is_starved {
+                state.starved_until = now.plus(STARVED_FOR);
+            }
         }
         self.reported.notify();
     }
@@ -54,11 +60,12 @@ impl Balancer {
     fn loads(&self, now: Instant) -> Vec<CoreLoad> {
         let load = |(index, state): (usize, &CoreState)| {
             let is_cooling_down = now < state.cool_down_until;
+            let least = if now < state.starved_until { OVERLOADED } else { 0.0 };
             if now < state.valid_until {
-                return CoreLoad { is_cooling_down, ..state.report.clone() };
+                return CoreLoad { load: state.report.load.max(least), is_cooling_down, ..state.report.clone() };
             }
             // It may still be busy with connections or compaction.
-            let load = runtime::load_of(index).unwrap_or_default();
+            let load = runtime::load_of(index).unwrap_or_default().max(least);
             CoreLoad { load, partitions: state.report.partitions, topics: Vec::new(), is_cooling_down }
         };
         self.cores.borrow().iter().enumerate().map(load).collect()
@@ -73,6 +80,7 @@ impl Balancer {
                 report: CoreLoad { load, partitions, ..CoreLoad::default() },
                 valid_until: now.plus(REPORT_VALID_FOR),
                 cool_down_until: cores[core].cool_down_until.max(now.plus(cool_down)),
+                starved_until: cores[core].starved_until,
             };
         }
     }
@@ -119,5 +127,23 @@ async fn run(shard: Rc<Shard>) {
             // Nothing could move. The same reports would give the same plan.
             balancer.note_moves(&moves, &balancer.loads(now), now, Duration::ZERO);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_starved_core_counts_as_full_after_it_was_relieved() {
+        let (balancer, start) = (Balancer::default(), Instant(1));
+        balancer.cores.borrow_mut().push(CoreState::default());
+        let load_after = |load, is_starved, at: Instant| {
+            balancer.take_report(ShardIndex(0), CoreLoad { load, ..CoreLoad::default() }, is_starved, at);
+            balancer.loads(at)[0].load
+        };
+        assert!(load_after(1.0, true, start) > OVERLOADED);
+        assert!(load_after(0.1, false, start.plus(COOL_DOWN)) >= OVERLOADED);
+        assert!(load_after(0.1, false, start.plus(STARVED_FOR)) < OVERLOADED);
     }
 }

@@ -93,19 +93,24 @@ pub(super) async fn run(shard: Rc<Shard>) {
             meter.changed.listen().await;
             None
         };
-        let Some((load, measured_for)) = or(changed, async { Some(measure(&shard, urgent_after).await) }).await else {
+        let Some((used, waited, measured_for)) = or(changed, async { Some(measure(&shard, urgent_after).await) }).await
+        else {
             meter.take_counts(&shard);
             urgent_after = SAMPLE_INTERVAL;
             continue;
         };
+        let load = load_on_shared_cpu(used, waited);
+        let is_starved = used <= OVERLOADED && load > OVERLOADED;
         urgent_after = if load > OVERLOADED { (urgent_after * 2).min(REPORT_INTERVAL) } else { SAMPLE_INTERVAL };
         let (core, report) = (shard.index, take_report(&shard, load, measured_for));
-        shard.post(CONTROLLER, move |first| first.placement.balancer.take_report(core, report, first.now().mono));
+        shard.post(CONTROLLER, move |first| {
+            first.placement.balancer.take_report(core, report, is_starved, first.now().mono)
+        });
     }
 }
 
-/// The load, and the time over which traffic was counted.
-async fn measure(shard: &Shard, urgent_after: Duration) -> (f64, Duration) {
+/// The parts of the time in which the thread ran and waited for its CPU, and the time over which traffic was counted.
+async fn measure(shard: &Shard, urgent_after: Duration) -> (f64, f64, Duration) {
     let (first, waited_before) = (Sample::take(shard), runtime::cpu_wait_time());
     let mut last = first;
     loop {
@@ -113,11 +118,11 @@ async fn measure(shard: &Shard, urgent_after: Duration) -> (f64, Duration) {
         let sample = Sample::take(shard);
         let (latest, elapsed) = (sample.load_since(last), sample.0.since(first.0));
         if latest > OVERLOADED && elapsed >= urgent_after {
-            return (latest, elapsed);
+            return (latest, 0.0, elapsed);
         }
         if elapsed >= REPORT_INTERVAL {
             let waited = runtime::cpu_wait_time().saturating_sub(waited_before).div_duration_f64(elapsed);
-            return (load_on_shared_cpu(sample.load_since(first), waited), elapsed);
+            return (sample.load_since(first), waited, elapsed);
         }
         last = sample;
     }
