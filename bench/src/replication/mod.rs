@@ -114,7 +114,9 @@ pub fn run(args: &Args) -> io::Result<()> {
 fn measure(kind: Kind, args: &Args, figures: &mut Figures) -> io::Result<()> {
     let (name, began) = (kind.name(), Instant::now());
     let controller = if args.own_controller { kind.clone() } else { Kind::Kafka(args.kafka_libs.clone()) };
-    let properties = args.overrides.iter().map(|(key, value)| (key.clone().into(), value.clone())).collect();
+    // Both brokers answer from the page cache, unless an override says otherwise.
+    let mut properties = vec![("corelog.flush.mode".into(), "never".to_owned())];
+    properties.extend(args.overrides.iter().map(|(key, value)| (key.clone().into(), value.clone())));
     let brokers = Setup { properties, ..Setup::default() };
     let setup = ClusterSetup {
         binary: &args.binary,

@@ -12,21 +12,21 @@ struct Measured {
     large: f64,
 }
 
-const PRODUCE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 1.53, large: 0.41 };
-const FETCH: Measured = Measured { small_request_bytes: 64.0 * KIB, small: 0.41, large: 0.15 };
-const LEADER_OF_THREE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 4.35, large: 1.05 };
-const FOLLOWER: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 2.03, large: 0.50 };
+const PRODUCE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 1.78, large: 0.27 };
+const FETCH: Measured = Measured { small_request_bytes: 64.0 * KIB, small: 0.39, large: 0.20 };
+const LEADER_OF_THREE: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 3.74, large: 0.97 };
+const FOLLOWER: Measured = Measured { small_request_bytes: 16.0 * KIB, small: 1.78, large: 0.51 };
 
 /// With TLS, less the same in plaintext.
-const TLS_RECEIVE: f64 = 0.75 - 0.41;
-const TLS_SEND: f64 = 0.65 - 0.15;
+const TLS_RECEIVE: f64 = 0.49 - 0.27;
+const TLS_SEND: f64 = 0.50 - 0.20;
 
 /// What a replica pays to copy a GB into its journal.
-const JOURNAL: f64 = 0.44;
+const JOURNAL: f64 = 0.29;
 /// A larger append syncs its segment, and is written only once.
 const JOURNAL_APPEND_BYTES_MAX: f64 = 256.0 * KIB;
 /// The cores that the commits to one disk's journal take at everyday rates.
-pub const CORES_PER_SYNCING_DISK: f64 = 0.05;
+pub const CORES_PER_SYNCING_DISK: f64 = 0.04;
 /// corelog's CPU as a part of Apache Kafka's while neither syncs: at full speed, and at everyday rates.
 pub const PARTS_OF_KAFKA: [f64; 2] = [0.58, 0.28];
 /// The cause that Apache Kafka does not have with its default settings.
@@ -42,7 +42,7 @@ pub fn uses_journal(input: &SizeArguments, batch_bytes: f64) -> bool {
 /// To measure it, run `bench campaign bench/campaigns/batch-cost.toml`. Its two rows have the same records and requests,
 /// and differ in batches. Each batch is appended once and fetched once, so the cost is half of the difference in CPU
 /// microseconds per second (1% of a core is 10,000), divided by the difference in batches per second.
-pub const BATCH_MICROSECONDS: f64 = 5.8;
+pub const BATCH_MICROSECONDS: f64 = 2.3;
 
 impl Measured {
     /// Fits a cost per byte and a cost per request through the two measurements.
@@ -57,10 +57,10 @@ impl Measured {
 fn decompression(codec: ProducerCodec) -> f64 {
     match codec {
         ProducerCodec::None => 0.0,
-        ProducerCodec::Lz4 => 0.81,
-        ProducerCodec::Snappy => 1.36,
-        ProducerCodec::Zstd => 3.67,
-        ProducerCodec::Gzip => 8.09,
+        ProducerCodec::Lz4 => 0.31,
+        ProducerCodec::Snappy => 1.35,
+        ProducerCodec::Zstd => 3.19,
+        ProducerCodec::Gzip => 2.26,
     }
 }
 

@@ -83,7 +83,7 @@ fn result(plan: &Plan) -> Vec<Row> {
     ];
     let [fewest, most] = plan.kafka_cores();
     let kafka_cores = if fewest < most { format!("{fewest} to {most}") } else { most.to_string() };
-    rows.push(("Apache Kafka", format!("{kafka_cores} cores per broker without syncing, and memory for its heap")));
+    rows.push(("Apache Kafka", format!("cores per broker: {kafka_cores} without syncing, and memory for its heap")));
     if demand.uploads > 0.0 {
         let (stored, uploads, writes) =
             (size(demand.remote_storage), rate(demand.uploads), number(writes_per_day(plan)));

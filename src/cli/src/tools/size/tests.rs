@@ -22,8 +22,8 @@ fn each_resource_can_set_the_number_of_brokers() {
         ("--network-gbit 1 --consumers 10", "network", 18.0),
         // 1,050 MB/s out; without replicas no broker can stand in for another.
         ("--network-gbit 2.5 --consumers 10 --replicas 1", "network", 6.0),
-        // 1.5 cores at 0.6, and a spare.
-        ("--max-cores 1 --tls --compression gzip", "cores", 4.0),
+        // 1.4 cores at 0.6, and a spare.
+        ("--max-cores 1 --peak 2 --tls --compression gzip", "cores", 4.0),
         ("--record-bytes 10 --consumer-rate 0.0625", "partition replicas", 5.0),
     ] {
         let input = input(line);
@@ -46,7 +46,7 @@ fn without_racks_small_batches_are_written_twice_and_kafka_needs_the_same() {
 
 #[test]
 fn the_peak_sets_partitions_and_page_cache() {
-    let input = input("--peak 2 --consumer-rate 100 --lag 10s --tls --compression lz4");
+    let input = input("--peak 2 --consumer-rate 100 --lag 10s --tls --compression zstd");
     let report = report::json(&Plan::new(&input, &[]).unwrap());
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     assert_eq!(report["partitions"], 21);
@@ -70,7 +70,7 @@ fn no_core_is_planned_beyond_the_measured_capacity() {
 
 #[test]
 fn cpu_costs_reproduce_the_replication_bench() {
-    for (batch_bytes, leader, follower) in [(16_384.0, 4.35, 2.03), (1_048_576.0, 1.05, 0.5), (1e7, 1.05, 0.5)] {
+    for (batch_bytes, leader, follower) in [(16_384.0, 3.74, 1.78), (1_048_576.0, 0.97, 0.51), (1e7, 0.97, 0.51)] {
         let total: f64 = cpu::costs(&input("--consumers 0"), batch_bytes).iter().map(|(_, cost)| cost).sum();
         assert!((total - leader - 2.0 * follower).abs() < 1e-9, "{batch_bytes}: {total}");
     }
