@@ -17,7 +17,7 @@ SECRET = "between-nodes-secret"
 LOGIN = {"username": "kafka", "password": SECRET}
 METADATA, CREATE_TOPICS, CREATE_ACLS, CREATE_TOKEN, RENEW_TOKEN, EXPIRE_TOKEN, ALTER_CONFIGS = 3, 19, 30, 38, 39, 40, 44
 TOPIC, BROKER, CREATE, DESCRIBE = 2, 4, 5, 8
-TOPIC_DENIED, INVALID_REQUEST, TOKEN_OWNER_MISMATCH, TOKEN_NOT_ALLOWED = 29, 42, 63, 64
+TOPIC_DENIED, INVALID_REQUEST, TOKEN_NOT_FOUND, TOKEN_OWNER_MISMATCH, TOKEN_NOT_ALLOWED = 29, 42, 62, 63, 64
 CONTROLLER = "listener.name.controller."
 
 
@@ -139,6 +139,8 @@ def test_a_delegation_token_belongs_to_the_client_and_is_valid_on_all_brokers(cl
         token = alice.ask(CREATE_TOKEN, 3, MaxLifetimeMs=-1)
         assert [wait_for(lambda: user(cluster[id]), "a login with the token") for id in (1, 2)] == ["alice", "alice"]
         renew = lambda session: session.ask(RENEW_TOKEN, 2, Hmac=token["Hmac"], RenewPeriodMs=-1)["ErrorCode"]
+        # A Java controller finds a token only once it has published the record, which can be later than on the brokers.
+        wait_for(lambda: renew(bob) != TOKEN_NOT_FOUND, "the controller knows the token")
         assert (renew(alice), renew(bob)) == (0, TOKEN_OWNER_MISMATCH)
         assert alice.ask(EXPIRE_TOKEN, 2, Hmac=token["Hmac"], ExpiryTimePeriodMs=-1)["ErrorCode"] == 0
     wait_for(lambda: not user(cluster[1]), "the token is gone")
