@@ -34,8 +34,8 @@ version=$(sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"/\1/p' Cargo
 output=${output:-$(realpath -m "${CARGO_TARGET_DIR:-target}/release-files/$version")}
 [ -z "$(ls -A "$output" 2>/dev/null)" ] || fail "$output is not empty"
 
-check_binary() {
-  local glibc library actual
+check_libraries() {
+  local glibc library
   glibc=$(glibc_of "$1")
   printf '%s\n' "$glibc" "$glibc_max" | sort -CV || fail "$1 needs glibc $glibc, but RHEL 9 has $glibc_max. Build on Debian 12"
   for library in $(LC_ALL=C readelf --dynamic "$1" | sed -n 's/.*Shared library: \[\(.*\)\]/\1/p'); do
@@ -44,9 +44,15 @@ check_binary() {
       *) fail "$1 needs $library, which a server may lack" ;;
     esac
   done
-  [ -f "${1%/*}/bench" ] || fail "there is no bench beside $1: cargo build --release -p corelog -p bench"
+}
+
+check_binary() {
+  local actual bench=${1%/*}/bench
+  check_libraries "$1"
   actual=$(version_of "$1")
   [ "$actual" = "$version" ] || fail "$1 has the version $actual, but the checkout has $version"
+  [ -f "$bench" ] || fail "there is no bench beside $1: cargo build --release -p corelog -p bench"
+  check_libraries "$bench"
 }
 
 # archive PROGRAM ARCHITECTURE

@@ -95,6 +95,8 @@ def test_without_podman_and_helm_the_rest_is_made_and_the_gaps_are_named(tmp_pat
     (tmp_path / "main.c").write_text(f'#include <unistd.h>\nint main(int n, char **argv) {{ return execv({json.dumps(str(CORELOG))}, argv); }}')
     run(["cc", "main.c", "-o", "corelog"], cwd=tmp_path)
     command = ["env", f"PATH={tmp_path}/bin", SCRIPT, "--binary", tmp_path / "corelog", "--output", tmp_path / "out"]
+    assert "there is no bench beside" in run(command, check=False).err
+    run(["cc", "main.c", "-o", "bench"], cwd=tmp_path)
 
     for flags, reason in ([], "podman is missing"), (["--no-images"], "helm is missing"):
         refusal = run([*command, "--complete", *flags], check=False)

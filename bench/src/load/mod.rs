@@ -290,14 +290,18 @@ fn wait(epoll: &Epoll, events: &mut [EpollEvent], next: Option<Instant>) -> io::
     let left = next.map_or(Duration::from_millis(100), |at| at.saturating_duration_since(Instant::now()));
     let left = left.min(Duration::from_millis(100));
     let timeout = libc::timespec { tv_sec: left.as_secs() as i64, tv_nsec: i64::from(left.subsec_nanos()) };
+    // The C library of RHEL 9 lacks a function for this call.
     // SAFETY: `EpollEvent` is a transparent `epoll_event`; as many as the slice has are written.
     let ready = unsafe {
-        libc::epoll_pwait2(
-            epoll.0.as_raw_fd(),
-            events.as_mut_ptr().cast(),
-            events.len() as i32,
+        let (fd, no_signals) = (epoll.0.as_raw_fd(), std::ptr::null::<libc::sigset_t>());
+        libc::syscall(
+            libc::SYS_epoll_pwait2,
+            fd,
+            events.as_mut_ptr(),
+            events.len(),
             &raw const timeout,
-            std::ptr::null(),
+            no_signals,
+            0_usize,
         )
     };
     match ready {
