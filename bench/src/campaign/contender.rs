@@ -94,8 +94,10 @@ fn running(once: &Once, address: SocketAddr) -> io::Result<Target> {
     let mut properties = once.profile.as_ref().map(|profile| profile.properties.clone()).unwrap_or_default();
     properties.extend(once.command_config.as_deref().map(socket::read_properties).transpose()?.unwrap_or_default());
     socket::secure(None, &properties)?;
-    let of_profile = once.profile.as_ref().filter(|_| once.metrics.is_empty()).map(|profile| &profile.admin_servers);
-    let addresses = of_profile.unwrap_or(&once.metrics).clone();
+    let addresses = match &once.profile {
+        Some(profile) if once.metrics.is_empty() => profile.admin_servers.clone(),
+        _ => once.metrics.iter().map(|address| with_scheme(address, &properties)).collect(),
+    };
     let metrics = (!addresses.is_empty()).then_some(MetricsServers { addresses, properties });
     let gauge = match (&once.pid[..], &once.cgroup, &metrics) {
         ([_, ..], ..) => Gauge::Processes(once.pid.clone()),
@@ -107,6 +109,12 @@ fn running(once: &Once, address: SocketAddr) -> io::Result<Target> {
         }
     };
     Ok(Target { metrics, ..Target::at(address, gauge) })
+}
+
+/// TLS for the Kafka listener says nothing about an exporter. An admin login follows the rule of `corelog top`.
+fn with_scheme(address: &str, properties: &BTreeMap<String, String>) -> String {
+    let has_login = properties.keys().any(|key| key.starts_with("corelog.admin."));
+    if has_login || address.contains("://") { address.to_owned() } else { format!("http://{address}") }
 }
 
 /// Equal for workloads that can run on the same brokers.

@@ -30,6 +30,14 @@ def test_a_saved_profile_gives_the_address_and_the_metrics(make_broker, tmp_path
     assert "other" in run([BENCH, *LOAD, "--profile=other"], env=environment, check=False).err
 
 
+def test_tls_settings_for_the_kafka_listener_leave_the_metrics_in_plaintext(make_broker, tmp_path):
+    broker, config = make_broker(**ADMIN).start(), tmp_path / "client.properties"
+    config.write_text("ssl.endpoint.identification.algorithm=https\n")
+    admin = f"127.0.0.1:{broker.http_port('corelog.admin.listener')}"
+    run([BENCH, *LOAD, "--address", broker.address, "--command-config", config, "--metrics", admin, "--json", tmp_path / "runs"])
+    assert json.loads((tmp_path / "runs").read_text())["rss_bytes"] > 0
+
+
 @pytest.mark.loop_mount
 def test_the_production_shape_runs_and_leaves_nothing_behind(tmp_path):
     run([BENCH, *LOAD, "--replicas=3", "--racks", "--security=scram", "--disks=2", "--binary", CORELOG, "--dir", tmp_path], timeout=150)
