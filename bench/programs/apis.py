@@ -7,14 +7,13 @@ import argparse
 import resource
 import time
 from collections.abc import Iterator
-from contextlib import suppress
 from itertools import batched
 from pathlib import Path
 
 from harness.observe import eventually
 from harness.wire import decode, encode
 
-from .measure import cpu_seconds, export
+from .measure import cpu_seconds, export, jit_seconds
 from .neighbours.broker import TIMEOUT_SECONDS, Contender, Figures, Node, errors
 
 #: Topics, of two partitions each, and groups.
@@ -76,12 +75,7 @@ def rows(topics: list[str], groups: list[str]) -> dict[str, list[Request]]:
 
 
 def cpu_without_compiler(pid: int) -> float:
-    compiling_ns = 0
-    for thread in Path(f"/proc/{pid}/task").iterdir():
-        with suppress(FileNotFoundError, ProcessLookupError):
-            if "CompilerThre" in (thread / "comm").read_text():
-                compiling_ns += int((thread / "schedstat").read_text().split()[0])
-    return cpu_seconds(pid) - compiling_ns / 1e9
+    return cpu_seconds(pid) - jit_seconds(pid)
 
 
 def microseconds_per_request(node: Node, requests: list[Request]) -> float:

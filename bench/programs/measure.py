@@ -4,7 +4,7 @@ import os
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import harness.broker
@@ -44,6 +44,16 @@ def running(binary: Path | None, properties: dict[str, object], parent: Path | N
 def cpu_seconds(*pids: int) -> float:
     """By the processes' CPU clocks, which are finer than /proc and include threads that have ended."""
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def jit_seconds(pid: int) -> float:
+    """The CPU time of a JVM's compiler threads."""
+    nanoseconds = 0
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(OSError):
+            if "CompilerThre" in (thread / "comm").read_text():
+                nanoseconds += int((thread / "schedstat").read_text().split()[0])
+    return nanoseconds / 1e9
 
 
 def percentile(values: list[float], percent: int) -> float:
