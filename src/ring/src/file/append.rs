@@ -172,7 +172,7 @@ impl Device {
     /// Whether a write of `len` bytes belongs on the disk's threads.
     #[inline]
     pub(super) fn needs_worker(&self, now: Instant, len: usize) -> bool {
-        // First, because the question also tells that the device is in use.
+        // `is_slow` comes first, because it also records that the device is in use.
         self.state.is_slow(now)
             || self.is_isolated()
             || !self.is_local

@@ -1,7 +1,7 @@
 //! Whether a device is slow, from the age of its writes.
 //!
 //! A device becomes slow when a write has waited for [`SLOW_WRITE`], or when its oldest unfinished job reaches [`STUCK_AFTER`].
-//! It is healthy again when its penalty has ended and no job is older than [`SLOW_WRITE`].
+//! A slow write keeps it slow for a time, its *penalty*. A job that began in that time may take only [`SLOW_WRITE`].
 //!
 //! A job stores only to its own thread's cache line. The lines of all threads are read once per [`SCAN_INTERVAL`], and
 //! only while the device is used.
@@ -107,7 +107,7 @@ impl DiskState {
         WAS_ANY_DEVICE_USED.store(true, Relaxed);
         crate::runtime::disk_use::note_disk_use();
         let oldest = oldest_job(|device, _| device == self.device());
-        // A job that began during a penalty is a trial, which has to be quick.
+        // A write during a penalty shows whether the device has recovered.
         let limit = |began: Instant| if began.0 < self.penalty_ends.load(Relaxed) { SLOW_WRITE } else { STUCK_AFTER };
         self.has_old_job.store(oldest.is_some_and(|(began, _)| began.plus(limit(began)) <= now), Relaxed);
         self.next_scan.store(now.plus(SCAN_INTERVAL).0, Release);
@@ -160,6 +160,8 @@ mod tests {
         hung.write_took(START.plus_ms(200), START.plus_ms(210), || true);
         hung.track(START.plus_ms(400), None, || assert_eq!(slow_after(411), [true, false], "the trial hangs"));
         assert_eq!(slow_after(430), [false, false]);
+        let sync_began = START.plus_ms(1000).plus(SYNC_ALLOWANCE);
+        hung.track(sync_began, None, || assert_eq!([1300, 1600].map(|ms| slow_after(ms)[0]), [false, true]));
     }
 
     #[test]

@@ -19,10 +19,10 @@ use std::time::{Duration, SystemTime};
 
 /// XFS writes back all its files before it reports that it is full.
 const FREE_BYTES_MIN: u64 = 64 << 20;
-/// No disk fills faster. This says how long a look at the free space holds.
+/// No disk fills faster, so the free space says when it has to be read again.
 const FILL_BYTES_PER_NS_MAX: u64 = 16;
 const FREE_SPACE_TRUSTED_MAX: Duration = Duration::from_secs(1);
-/// After a batch that was mostly refused, as under a memory limit, so that few appends are tried twice.
+/// The ring is not used for so long after it has refused most of a batch, as it does under a memory limit.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Whether one device's appends use the ring.
@@ -43,7 +43,7 @@ pub struct Append<'a> {
     pub position: u64,
 }
 
-/// Lets the device of `dir` append through the ring, if a trial with a file without a name completes. Blocking.
+/// Lets the device of `dir` append through the ring, if a test write to a temporary file completes at once. Blocking.
 pub fn try_ring_appends(dir: &Path) -> bool {
     let trial = || -> io::Result<bool> {
         let file = std::fs::File::options().write(true).custom_flags(libc::O_TMPFILE).open(dir)?;
@@ -61,7 +61,7 @@ pub fn try_ring_appends(dir: &Path) -> bool {
     is_candidate && std::thread::scope(|scope| matches!(scope.spawn(trial).join(), Ok(Ok(true))))
 }
 
-/// On such a device an append waits for the write-back of its page. A partition has the queue of its disk.
+/// On such a device an append waits for the write-back of its page. A partition of a disk has no `queue` of its own.
 fn needs_stable_pages(device: u64) -> bool {
     let folder = format!("/sys/dev/block/{}:{}", stat::major(device), stat::minor(device));
     let read = |queue| std::fs::read(format!("{folder}/{queue}/stable_writes"));
