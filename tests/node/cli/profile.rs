@@ -24,7 +24,7 @@ fn with_profile() -> tempfile::TempDir {
 #[test]
 fn a_command_names_the_profile_that_it_takes_and_flags_win() {
     let home = with_profile();
-    let run = |line| run_as(CORELOG, line, home.path(), None).err;
+    let run = |line: &str| run_as(CORELOG, line, home.path(), None).err;
     for line in ["topics --delete --topic t", "node may-stop 1", "streams-application-reset --application-id a"] {
         let err = run(line);
         assert!(err.starts_with("Using profile prod: 127.0.0.1:1\n") && err.contains("saved"), "{line}: {err}");
@@ -32,11 +32,17 @@ fn a_command_names_the_profile_that_it_takes_and_flags_win() {
     fs::write(home.path().join("own"), "request.timeout.ms=own").unwrap();
     assert!(run("topics --list --command-config own").contains("value own"));
     assert!(!run("topics --list --bootstrap-server 127.0.0.1:2 --command-config own").contains("profile"));
-    fs::write(home.path().join("other"), "bootstrap.servers=127.0.0.1:2").unwrap();
-    assert!(run("topics --list --command-config other").starts_with("--bootstrap-server must be specified"));
+    fs::write(home.path().join("other"), "bootstrap.servers=of-the-file").unwrap();
+    for tool in ["topics --list", "console-producer --topic t", "streams-application-reset --application-id a"] {
+        let err = run(&format!("{tool} --command-config other"));
+        assert!(err.starts_with("\"of-the-file\" is not a host:port"), "{tool}: {err}");
+    }
+    fs::write(home.path().join("valid"), "request.timeout.ms=1000").unwrap();
+    let elsewhere =
+        run("console-producer --topic t --command-config valid --command-property bootstrap.servers=127.0.0.1:2");
+    assert!(elsewhere.contains("--bootstrap-server must be specified"), "the profile's login stays: {elsewhere}");
     assert!(run("schemas list").starts_with("Profile prod has no schema.registry.url"));
     assert!(run("node may-stop 1 --profile prod --command-config other").starts_with("Both --profile prod"));
-    assert!(run("streams-application-reset --application-id a --command-config other").contains("must be specified"));
     fs::write(home.path().join("client.properties"), "acks=saved").unwrap();
     assert!(run("console-producer --topic t").contains("saved"));
     assert!(run("avro-console-consumer --topic t").contains("schema.registry.url is empty"));

@@ -13,6 +13,9 @@ use corelog_security::Principal;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+/// Marks client properties that may hold a profile's login.
+const FROM_PROFILE: &str = "corelog.profile.merged";
+
 /// Client properties by key.
 pub type Properties = BTreeMap<String, String>;
 
@@ -108,7 +111,7 @@ impl Connect {
         }
         let options = match self.with_profile(properties)? {
             Some(merged) => Options::of(&merged[BOOTSTRAP_SERVERS], client_id, &merged)?,
-            None => Options::of(self.servers()?, client_id, properties)?,
+            None => Options::of(self.servers(properties)?, client_id, properties)?,
         };
         Ok(Cluster::new(options))
     }
@@ -135,6 +138,7 @@ impl Connect {
         merged.retain(|key, _| key != BOOTSTRAP_SERVERS && (key != "group.id" || given.contains_key(key)));
         // The default registry is this machine's, which may be of another cluster.
         merged.entry(URL_KEY.to_owned()).or_default();
+        merged.insert(FROM_PROFILE.to_owned(), true.to_string());
         Ok(merged)
     }
 
@@ -159,14 +163,16 @@ impl Connect {
         load(file)
     }
 
-    fn servers(&self) -> Result<&str, ToolError> {
+    fn servers<'a>(&'a self, properties: &'a Properties) -> Result<&'a str, ToolError> {
         if self.zookeeper.is_some() {
             return Err(ToolError::Usage(
                 "--zookeeper was removed in Kafka 3.0: name a broker with --bootstrap-server host:port".into(),
             ));
         }
         let missing = || ToolError::Usage("--bootstrap-server must be specified".into());
-        self.bootstrap_server.as_deref().ok_or_else(missing)
+        // A profile's login must not go to an address that a `--command-property` has added.
+        let in_properties = properties.get(BOOTSTRAP_SERVERS).filter(|_| !properties.contains_key(FROM_PROFILE));
+        self.bootstrap_server.as_ref().or(in_properties).map(String::as_str).ok_or_else(missing)
     }
 }
 

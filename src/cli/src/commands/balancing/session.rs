@@ -51,7 +51,6 @@ impl Target {
         let properties = connect.properties()?;
         let dir_of_profile = connect.with_profile(&properties)?.and_then(|mut merged| merged.remove(SETUP_DIR));
         let target = &Self { dir: self.dir.clone().or(dir_of_profile.map(PathBuf::from)), ..self.clone() };
-        let connect = connect.or_servers(properties.get("bootstrap.servers").map(String::as_str));
         let mut cluster = connect.cluster_with("corelog-balancer", &properties)?;
         let id = cluster.call(|cluster| cluster.metadata(Some(&[])))?.cluster_id;
         if let Some(dir) = &target.dir {

@@ -8,6 +8,7 @@ use crate::client::topics::Topic;
 use crate::client::{ClientError, Cluster};
 use crate::commands::connect::{refuse_if, required};
 use crate::commands::print::{array, bracketed, int, json, of_partition, string};
+use crate::commands::scripts::is_called_as_script;
 use crate::commands::{Connect, Streams, Style, Tool, ToolError, lists};
 use clap::{Args, FromArgMatches};
 use corelog_base::{ErrorCode, TopicPartition};
@@ -77,8 +78,10 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     let id = required(arguments.application_id.as_deref(), "application-id")?;
     refuse_if(arguments.target.count() > 1, "Give only one reset target, such as --to-offset or --shift-by.")?;
     let properties = arguments.connect.properties_or("--config-file", arguments.config_file.as_deref(), streams)?;
-    let has_profile = arguments.connect.with_profile(&Default::default())?.is_some();
-    let connect = arguments.connect.or_servers((!has_profile).then_some("localhost:9092"));
+    // Kafka's script takes its default address even if the file has another one.
+    let has_address = properties.contains_key("bootstrap.servers") && !is_called_as_script()
+        || arguments.connect.with_profile(&Default::default())?.is_some();
+    let connect = arguments.connect.or_servers((!has_address).then_some("localhost:9092"));
     let mut cluster = connect.cluster_with("adminclient-1", &properties)?;
     let mut reset = Reset { arguments, id, topics: cluster.topics()?, cluster, streams };
     reset.run().map_err(|failure| match failure {
