@@ -221,7 +221,7 @@ def test_unusable_certificates_are_refused_with_the_reason(tmp_path):
 @pytest.mark.long
 def test_apache_kafka_runs_on_the_same_files(network):
     workstation = network.workstation
-    steps = workstation.shell("corelog cluster-setup create localhost localhost localhost").out
+    steps = workstation.shell("corelog cluster-setup create localhost localhost localhost --override delegation.token.secret.key=apart").out
     java_node = shlex.join(kafka(NODE_RELEASE, "kafka.Kafka", level="WARN"))
     follow(network, re.sub(r"(?m)^  corelog (?=\S+node-[12]/server.properties)", f"  {java_node} ", steps), only="^Node")
     # Kafka refuses the SCRAM nonce of librdkafka before 2.6.1, so kcat asks corelog, and Java's clients ask Kafka.
@@ -235,3 +235,5 @@ def test_apache_kafka_runs_on_the_same_files(network):
 
     eventually(lambda: as_shop("kafka-console-producer", "--sync", input="hello\n", check=False).code == 0, "the user may write")
     assert as_shop("kafka-console-consumer", "--from-beginning", "--max-messages", "1", "--group", "GROUP").out == "hello\n"
+    assert "Note" not in workstation.shell("corelog cluster-setup change-password admin; corelog cluster-setup change-password shop").out
+    assert "ACL ALLOW WRITE" in workstation.shell("corelog cluster-setup remove-user shop").out

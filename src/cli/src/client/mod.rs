@@ -25,6 +25,7 @@ mod share_groups;
 mod tests;
 pub mod topics;
 mod transport;
+pub mod users;
 
 pub use ask::Ask;
 pub use cluster::Cluster;

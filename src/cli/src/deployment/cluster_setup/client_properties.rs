@@ -9,6 +9,8 @@ use std::path::PathBuf;
 /// The first user, who is a super user.
 pub const ADMIN: &str = "admin";
 pub const MECHANISM: Mechanism = Mechanism::Sha512;
+pub const JAAS_KEY: &str = "sasl.jaas.config";
+pub const LIBRDKAFKA_PASSWORD_KEY: &str = "sasl.password";
 const NAME_BYTES_MAX: usize = 64;
 
 /// The certificates that clients trust.
@@ -41,20 +43,24 @@ pub fn check_user_name(name: &str) -> Result<(), String> {
 }
 
 /// The trusted certificates are inline, so the file works wherever it is copied. Without any, the system's count.
-pub fn java(cluster: &Cluster, User { name, password }: &User, trust: Option<&ClientTrust>) -> String {
+pub fn java(cluster: &Cluster, user: &User, trust: Option<&ClientTrust>) -> String {
     let mut text = PropertiesText::default();
     text.comment("For Java's clients, and for --command-config of corelog's and Kafka's tools.");
     text.set("bootstrap.servers", cluster.bootstrap_servers());
     if cluster.is_secured() {
         text.set("security.protocol", "SASL_SSL");
         text.set("sasl.mechanism", MECHANISM.name());
-        text.set("sasl.jaas.config", format!("{SCRAM_MODULE} required username=\"{name}\" password=\"{password}\";"));
+        text.set(JAAS_KEY, jaas(user));
     }
     if let Some(trust) = trust {
         text.set("ssl.truststore.type", "PEM");
         text.set("ssl.truststore.certificates", &trust.pem);
     }
     text.to_string()
+}
+
+pub fn jaas(User { name, password }: &User) -> String {
+    format!("{SCRAM_MODULE} required username=\"{name}\" password=\"{password}\";")
 }
 
 /// kcat's files have no escapes.

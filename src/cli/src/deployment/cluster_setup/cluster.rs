@@ -1,8 +1,10 @@
 //! The decisions about a cluster: its nodes, voters, replicas and paths. They are saved for later commands. Pure.
 
 use super::arguments::CreateArguments;
+use super::directory::SECRETS;
 use super::node::{self, Host, Node, Roles};
 use super::properties_text::PropertiesText;
+use super::secrets;
 use corelog_base::Uuid;
 use corelog_config::properties;
 use std::collections::BTreeMap;
@@ -15,6 +17,9 @@ const ID_PLACEHOLDER: &str = "{id}";
 const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
 /// Of the saved file.
 const VERSION: &str = "1";
+/// Of a saved file whose secrets are in a second file. Earlier releases would write nodes without them.
+const VERSION_WITH_SECRETS_FILE: &str = "2";
+const TOKEN_KEY: &str = "metrics.token";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Security {
@@ -51,6 +56,8 @@ pub struct Cluster {
     pub is_in_place: bool,
     /// False for clusters of earlier releases: a new node needs the timeouts that the others have.
     pub has_short_timeouts: bool,
+    /// False for a cluster without secrets in its properties, and for those of earlier releases, which have them inline.
+    pub has_secrets_file: bool,
     /// The highest id of a removed node. No id is given out twice.
     removed_id_max: i32,
     config_dir: String,
@@ -86,6 +93,8 @@ impl Cluster {
             metrics_token: given.remote_metrics.then_some(metrics_token),
             is_in_place,
             has_short_timeouts: true,
+            has_secrets_file: given.remote_metrics
+                || given.overrides.iter().any(|(key, value)| secrets::is_secret(key, value)),
             removed_id_max: 0,
             config_dir: config_dir.strip_suffix('/').unwrap_or(&config_dir).to_owned(),
             log_dirs: given.log_dirs.clone().unwrap_or(log_dirs),
@@ -122,6 +131,10 @@ impl Cluster {
         let mut paths = self.log_dirs(first).into_iter().chain([self.config_dir(first)]);
         if let Some(path) = paths.find(|path| !path.starts_with('/') || path.contains(char::is_control)) {
             return Err(format!("The nodes need absolute paths without control characters, not {path:?}"));
+        }
+        if self.has_secrets_file && !secrets::can_refer_to(&self.config_dir(first)) {
+            let dir = self.config_dir(first);
+            return Err(format!("Properties cannot refer to {SECRETS} in {dir}: choose a path without : and }}"));
         }
         let has_own_paths = self.config_dir.contains(ID_PLACEHOLDER)
             && self.log_dirs.split(',').all(|dir| dir.contains(ID_PLACEHOLDER));
@@ -186,17 +199,37 @@ impl Cluster {
         names
     }
 
+    /// The overrides whose values belong into the secrets file.
+    pub fn secret_overrides(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.overrides.iter().filter(|(key, value)| self.is_in_secrets_file(key, value))
+    }
+
+    fn is_in_secrets_file(&self, key: &str, value: &str) -> bool {
+        self.has_secrets_file && secrets::is_secret(key, value)
+    }
+
+    /// What [`Self::text`] leaves out.
+    pub fn secrets_text(&self) -> Option<String> {
+        let mut text = PropertiesText::default();
+        text.comment("The secrets of setup.properties.");
+        text.set(TOKEN_KEY, self.metrics_token.as_deref().unwrap_or_default());
+        self.secret_overrides().for_each(|(key, value)| text.set(&format!("override.{key}"), value));
+        self.has_secrets_file.then(|| text.to_string())
+    }
+
     /// The saved form.
     pub fn text(&self) -> String {
         let mut text = PropertiesText::default();
         text.comment("corelog cluster-setup reads this file to add nodes and users and to renew certificates.");
-        text.set("version", VERSION);
+        text.set("version", if self.has_secrets_file { VERSION_WITH_SECRETS_FILE } else { VERSION });
         text.set("cluster.id", self.id);
         text.set("security", self.security.name());
         text.set("supplied.certificates", self.has_supplied_certificates);
         text.set("alternative.names", self.alternative_names.iter().map(Host::to_string).collect::<Vec<_>>().join(","));
         text.set("replicas", self.replicas);
-        text.set("metrics.token", self.metrics_token.as_deref().unwrap_or_default());
+        if !self.has_secrets_file {
+            text.set(TOKEN_KEY, self.metrics_token.as_deref().unwrap_or_default());
+        }
         text.set("in.place", self.is_in_place);
         text.set("short.timeouts", self.has_short_timeouts);
         text.set("removed.id.max", self.removed_id_max);
@@ -206,11 +239,13 @@ impl Cluster {
             text.set(&format!("node.{}", node.id), node.text());
             text.set(&format!("roles.{}", node.id), node.roles.name());
         }
-        self.overrides.iter().for_each(|(key, value)| text.set(&format!("override.{key}"), value));
+        for (key, value) in self.overrides.iter().filter(|(key, value)| !self.is_in_secrets_file(key, value)) {
+            text.set(&format!("override.{key}"), value);
+        }
         text.to_string()
     }
 
-    /// Reads the saved form.
+    /// Reads the saved form, followed by its secrets.
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         let saved = properties::parse(bytes).map_err(|error| error.to_string())?;
         let invalid = |key: &str| format!("{key} is missing or invalid");
@@ -219,9 +254,12 @@ impl Cluster {
         let below = |prefix: &'static str| {
             saved.iter().filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())))
         };
-        if get("version")? != VERSION {
-            return Err("it was written by a later version of corelog".into());
-        }
+        let has_secrets_file = match get("version")? {
+            VERSION => false,
+            VERSION_WITH_SECRETS_FILE if saved.contains_key(TOKEN_KEY) => true,
+            VERSION_WITH_SECRETS_FILE => return Err(format!("it needs {SECRETS}, which is not in git. Restore that")),
+            _ => return Err("it was written by a later version of corelog".into()),
+        };
         check_count(below("node.").count())?;
         let mut nodes = Vec::new();
         for (id, text) in below("node.") {
@@ -241,9 +279,10 @@ impl Cluster {
             has_supplied_certificates: flag("supplied.certificates")?,
             alternative_names: names.filter(|name| !name.is_empty()).map(Host::parse).collect::<Result<_, _>>()?,
             replicas: get("replicas")?.parse().map_err(|_| invalid("replicas"))?,
-            metrics_token: Some(get("metrics.token")?.to_owned()).filter(|token| !token.is_empty()),
+            metrics_token: Some(get(TOKEN_KEY)?.to_owned()).filter(|token| !token.is_empty()),
             is_in_place: flag("in.place")?,
             has_short_timeouts: saved.contains_key("short.timeouts") && flag("short.timeouts")?,
+            has_secrets_file,
             removed_id_max: get("removed.id.max").unwrap_or("0").parse().map_err(|_| invalid("removed.id.max"))?,
             config_dir: saved.get("config.dir").ok_or_else(|| invalid("config.dir"))?.clone(),
             log_dirs: saved.get("log.dirs").ok_or_else(|| invalid("log.dirs"))?.clone(),

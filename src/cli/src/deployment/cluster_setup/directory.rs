@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 /// The saved [`Cluster`].
 pub const SETUP: &str = "setup.properties";
+/// The secrets of [`SETUP`]; in a node's folder, those of its properties.
+pub const SECRETS: &str = "secrets.properties";
 /// The key and certificate of the certificate authority.
 pub const AUTHORITY: &str = "ca-key.pem";
 /// The certificates that clients trust; in a node's folder, the one that nodes trust.
@@ -57,9 +59,12 @@ impl Directory {
 
     /// The saved cluster, for a command that changes no file.
     pub fn read(path: &Path) -> Result<Cluster, String> {
-        let file = path.join(SETUP);
-        Cluster::parse(read_text(&file, Comments::Lines).map_err(with_hint)?.as_bytes())
-            .map_err(|why| format!("{}: {why}", file.display()))
+        let (file, secrets) = (path.join(SETUP), path.join(SECRETS));
+        let mut text = read_text(&file, Comments::Lines).map_err(with_hint)?;
+        if fs::exists(&secrets) {
+            text = format!("{text}\n\n{}", read_text(&secrets, Comments::Lines)?);
+        }
+        Cluster::parse(text.as_bytes()).map_err(|why| format!("{}: {why}", file.display()))
     }
 
     fn lock(path: &Path) -> Result<Self, String> {
@@ -87,6 +92,13 @@ impl Directory {
         written
     }
 
+    /// Removes a file durably.
+    pub fn remove(&self, name: &str) -> io::Result<()> {
+        let path = self.path.join(name);
+        let removed = fs::remove_file(&path).and_then(|()| fs::sync_dir(path.parent().unwrap_or(&self.path)));
+        removed.map_err(|error| io::Error::new(error.kind(), cannot("remove", &path)(error)))
+    }
+
     fn write_all(&self, new: &[File], replaced: &[File], folders: &mut Vec<PathBuf>) -> Result<(), String> {
         for (folder, _) in new.iter().chain(replaced).filter_map(|(name, _)| name.split_once('/')) {
             let folder = self.path.join(folder);
@@ -109,6 +121,12 @@ impl Directory {
         }
         fs::sync_dir(&self.path).map_err(cannot("flush", &self.path))
     }
+}
+
+/// The files from which [`Directory::read`] gets the cluster. The secrets are first, so that none is ever in neither file.
+pub fn saved_files(cluster: &Cluster) -> Vec<File> {
+    let secrets = cluster.secrets_text().map(|text| (SECRETS.into(), text));
+    secrets.into_iter().chain([(SETUP.into(), cluster.text())]).collect()
 }
 
 pub fn read_text(file: &Path, comments: Comments) -> Result<String, String> {

@@ -1,7 +1,7 @@
 //! What `corelog node` and profiles read and change in the setup directory. Blocking.
 
 use super::client_properties::ADMIN;
-use super::directory::{Directory, File, SERVER_PROPERTIES, SETUP, USERS, read_text};
+use super::directory::{Directory, File, SERVER_PROPERTIES, USERS, read_text, saved_files};
 use corelog_base::file_text::Comments;
 use corelog_ring::fs;
 use std::path::{Path, PathBuf};
@@ -68,7 +68,7 @@ pub(crate) fn remove_node(dir: &Path, id: i32) -> Result<String, String> {
         files.extend(without_address(dir, name, CONTROLLERS_KEY, &node.controller_address(), &controllers)?);
     }
     // Last, so that a repeated command finishes the other files.
-    files.push((SETUP.into(), cluster.text()));
+    files.extend(saved_files(&cluster));
     directory.write(&[], &files)?;
     let mut text = format!("Updated the files in {}. You can delete {} there.", dir.display(), node.folder());
     if node.is_controller() && !cluster.is_in_place {

@@ -12,32 +12,38 @@ mod membership;
 mod node;
 mod node_properties;
 mod properties_text;
+mod secrets;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod user_files;
 
 pub use arguments::SetupArguments;
+pub(crate) use client_properties::{ADMIN, MECHANISM};
 pub(crate) use membership::{
     ADMIN_SERVERS, admin_listeners, admin_properties, check_cluster_id, cluster_id, remove_node, roles,
 };
 pub(crate) use properties_text::PropertiesText;
+pub(crate) use user_files::{NewPassword, UserFiles, UserFilesError};
 
 use arguments::{AddNodeArguments, CertificateArguments, CreateArguments, SetupCommand};
 use authority::Authority;
-use client_properties::{ADMIN, ClientTrust, MECHANISM, User};
+use client_properties::{ClientTrust, User};
 use cluster::Cluster;
 use corelog_base::TimestampMs;
 use corelog_log_dirs::{random_uuid, scram};
 use corelog_ring::{fs, process};
 use directory::{
     ADMIN_CREDENTIAL, AUTHORITY, CA, CLIENT_LISTENER_STORE, Directory, File, INSTALL_SCRIPT, METRICS_TOKEN,
-    NODE_CLIENT_PROPERTIES, NODE_STORE, SERVER_PROPERTIES, SETUP, USERS,
+    NODE_CLIENT_PROPERTIES, NODE_STORE, SECRETS, SERVER_PROPERTIES, USERS, saved_files,
 };
 use key_store::{Certificates, KeyStore, certificates_pem, read_certificates};
 use node::Node;
 use std::collections::BTreeSet;
 use std::path::Path;
 use steps::Steps;
+
+const SECRET_BYTES: usize = 24;
 
 /// Runs a command, and returns what to print. Neither that nor an error holds a secret. Blocking.
 pub fn run(arguments: &SetupArguments, now: TimestampMs) -> Result<String, String> {
@@ -67,7 +73,7 @@ fn create(dir: &str, given: &CreateArguments, now: TimestampMs) -> Result<String
     }
     let mut summary = format!("Wrote the files of cluster {} to {dir}.", cluster.id);
     if let Some(issuing) = &issuing {
-        let credential = scram::argument(MECHANISM, ADMIN, admin.password, &random_uuid().0) + "\n";
+        let credential = admin_credential(&admin);
         files.extend(cluster.controllers().map(|node| in_folder(node, ADMIN_CREDENTIAL, credential.clone())));
         files.push((AUTHORITY.into(), issuing.authority.store.pem()));
         files.extend(client_trust.map(|trusted| (CA.into(), certificates_pem(trusted))));
@@ -85,7 +91,8 @@ fn create(dir: &str, given: &CreateArguments, now: TimestampMs) -> Result<String
         files.push((INSTALL_SCRIPT.into(), script));
     }
     let steps = steps.create(&voters);
-    files.extend([("steps.txt".into(), format!("{steps}\n")), (SETUP.into(), cluster.text())]);
+    files.extend([("steps.txt".into(), format!("{steps}\n")), (".gitignore".into(), secrets::GITIGNORE.into())]);
+    files.extend(saved_files(&cluster));
     Directory::create(&path)?.write(&files, &[])?;
     Ok(report(&summary, &cluster, notes, &steps))
 }
@@ -101,7 +108,7 @@ fn add_node(dir: &str, given: &AddNodeArguments, now: TimestampMs) -> Result<Str
     let mut files = node_files(&cluster, &node, issuing.as_ref(), &mut notes)?;
     let steps = Steps { cluster: &cluster, dir }.add_node(&node);
     files.push((format!("steps-{}.txt", node.folder()), format!("{steps}\n")));
-    directory.write(&files, &[(SETUP.into(), cluster.text())])?;
+    directory.write(&files, &saved_files(&cluster))?;
     Ok(report(&format!("Wrote the files of node {} to {dir}.", node.id), &cluster, notes, &steps))
 }
 
@@ -195,9 +202,10 @@ fn node_files(
     issuing: Option<&Issuing>,
     warnings: &mut BTreeSet<String>,
 ) -> Result<Vec<File>, String> {
-    let (properties, found) = node_properties::server(cluster, node)?;
-    warnings.extend(found);
-    let mut files = vec![in_folder(node, SERVER_PROPERTIES, properties)];
+    let properties = node_properties::server(cluster, node)?;
+    warnings.extend(properties.warnings);
+    let mut files = vec![in_folder(node, SERVER_PROPERTIES, properties.text)];
+    files.extend(properties.secrets.map(|secrets| in_folder(node, SECRETS, secrets)));
     if let Some(issuing) = issuing {
         files.extend(issuing.key_stores(cluster, node)?);
         // Not the authority's own issuers: others whom they have signed are no nodes.
@@ -221,6 +229,11 @@ fn client_files(
     ]
 }
 
+/// For `storage format --add-scram-file`.
+fn admin_credential(admin: &User) -> String {
+    scram::argument(MECHANISM, ADMIN, admin.password, &random_uuid().0) + "\n"
+}
+
 fn in_folder(node: &Node, name: &str, content: String) -> File {
     (format!("{}/{name}", node.folder()), content)
 }
@@ -233,7 +246,7 @@ fn report(summary: &str, cluster: &Cluster, warnings: BTreeSet<String>, steps: &
 
 /// 192 bits in hexadecimal digits, which no file format or SASLprep changes.
 fn random_secret() -> String {
-    let mut bytes = [0; 24];
+    let mut bytes = [0; SECRET_BYTES];
     process::random_bytes(&mut bytes);
     bytes.map(|byte| format!("{byte:02x}")).concat()
 }

@@ -9,6 +9,7 @@ use super::cluster::{Cluster, Security};
 use super::directory::{CA, CLIENT_LISTENER_STORE, NODE_STORE, SERVER_PROPERTIES};
 use super::node::Node;
 use super::properties_text::PropertiesText;
+use super::secrets;
 use corelog_config::failover::SHORT_TIMEOUTS;
 use corelog_config::{Given, LiveSettings, Outside, STANDARD_AUTHORIZER};
 use corelog_security::jaas::{JavaOptions, SCRAM_MODULE};
@@ -32,8 +33,17 @@ const FIXED_KEYS: [&str; 13] = [
     "process.roles",
 ];
 
-/// The file, and the warnings that the node would log about it.
-pub fn server(cluster: &Cluster, node: &Node) -> Result<(String, Vec<String>), String> {
+const TOKEN_KEY: &str = "corelog.admin.token";
+
+pub struct ServerProperties {
+    pub text: String,
+    /// The file to which `text` refers for its secrets.
+    pub secrets: Option<String>,
+    /// What the node would log about the properties.
+    pub warnings: Vec<String>,
+}
+
+pub fn server(cluster: &Cluster, node: &Node) -> Result<ServerProperties, String> {
     let mut text = PropertiesText::default();
     text.comment("Written by corelog cluster-setup: see docs/cluster/SECURED_CLUSTER.md.");
     text.set("node.id", node.id);
@@ -51,18 +61,22 @@ pub fn server(cluster: &Cluster, node: &Node) -> Result<(String, Vec<String>), S
     add_replication(&mut text, cluster.replicas);
     add_admin_listener(&mut text, cluster, node);
     add_overrides(&mut text, cluster)?;
+    let with_secrets = text.to_string();
+    let has_own_token = cluster.has_secrets_file && !cluster.overrides.contains_key(TOKEN_KEY);
+    let keys = cluster.secret_overrides().map(|(key, _)| key.as_str()).chain(has_own_token.then_some(TOKEN_KEY));
+    let secrets = secrets::move_out(&mut text, keys, &cluster.config_dir(node));
     let text = text.to_string();
     // What a config provider refers to exists only on the node.
     if cluster.overrides.contains_key("config.providers") {
-        return Ok((text, Vec::new()));
+        return Ok(ServerProperties { text, secrets, warnings: Vec::new() });
     }
-    let given = Given { file: Some((SERVER_PROPERTIES.into(), text.clone().into_bytes())), overrides: Vec::new() };
+    let given = Given { file: Some((SERVER_PROPERTIES.into(), with_secrets.into_bytes())), overrides: Vec::new() };
     let config =
         given.config(&Outside::NOTHING).map_err(|error| format!("Node {} would not start: {error}", node.id))?;
     let live = LiveSettings::new(&config, &BTreeMap::new(), &BTreeMap::new());
     match risky_settings::find(&config, &live, &JavaOptions::default()).first() {
         Some(setting) => Err(format!("Node {} would not start: {setting}", node.id)),
-        None => Ok((text, config.warnings)),
+        None => Ok(ServerProperties { text, secrets, warnings: config.warnings }),
     }
 }
 
@@ -180,7 +194,7 @@ fn add_admin_listener(text: &mut PropertiesText, cluster: &Cluster, node: &Node)
     text.set("corelog.admin.listener", format!("{host}:{}", node.admin_port));
     if let Some(token) = cluster.metrics_token.as_ref().filter(|_| cluster.is_secured()) {
         text.set("corelog.admin.ssl.enable", true);
-        text.set("corelog.admin.token", token);
+        text.set(TOKEN_KEY, token);
         text.set("corelog.admin.health.public", true);
         // Users log in with their SCRAM password, which a separate controller cannot check.
         if node.is_broker() {

@@ -1,9 +1,9 @@
 //! tests/scenarios/cluster/test_cluster_setup.py starts the clusters.
 
 use super::cluster::NODES_MAX;
-use super::directory::FILE_BYTES_MAX;
+use super::directory::{FILE_BYTES_MAX, SETUP};
 use super::node::{Host, Roles};
-use super::properties_text::PropertiesText;
+use super::properties_text::{PropertiesText, with_value};
 use super::*;
 use crate::arguments::parse;
 use corelog_config::properties;
@@ -152,7 +152,46 @@ fn secrets_are_private_unprinted_and_only_where_they_are_needed() {
     assert_eq!(holders("users/alice.kcat", "password=").len(), 3);
     assert_eq!(holders(AUTHORITY, "KEY-----"), [AUTHORITY]);
     assert_eq!(holders("node-2/node.pem", "KEY-----"), ["node-2/node.pem"]);
-    assert_eq!(holders(METRICS_TOKEN, "").len(), 6);
+    let of_token = holders(METRICS_TOKEN, "");
+    assert!(of_token.len() == 6 && of_token[1..].iter().all(|name| name.ends_with(SECRETS)), "{of_token:?}");
+}
+
+#[test]
+fn secret_overrides_are_kept_apart_also_for_an_added_node() {
+    let setup = Setup::created(
+        "a --override delegation.token.secret.key=hidden --override config.providers=env \
+         --override ssl.key.password=${env:PASSWORD}",
+    );
+    setup.run("add-node b").unwrap();
+    let holders = setup.files().into_iter().filter(|(_, text)| text.contains("hidden")).map(|(path, _)| path);
+    assert_eq!(Vec::from_iter(holders), ["node-1", "node-2", ""].map(|folder| setup.path(folder).join(SECRETS)));
+    let reference = "${setup:/etc/corelog/secrets.properties:delegation.token.secret.key}";
+    assert_eq!(setup.key(2, "delegation.token.secret.key"), reference);
+    assert_eq!([setup.key(2, "config.providers"), setup.key(2, "ssl.key.password")], ["env,setup", "${env:PASSWORD}"]);
+    std::fs::remove_file(setup.path(SECRETS)).unwrap();
+    assert!(setup.run("add-node c").unwrap_err().contains("needs secrets.properties"));
+}
+
+#[test]
+fn a_directory_of_an_earlier_release_keeps_its_token_inline() {
+    let setup = Setup::created("a");
+    let saved = &setup.files()[&setup.path(SETUP)];
+    std::fs::write(setup.path(SETUP), saved.replace("metrics.token=", "metrics.token=old")).unwrap();
+    setup.run("add-node b").unwrap();
+    assert_eq!(setup.key(2, "corelog.admin.token"), "old");
+    assert!(setup.files()[&setup.path(SETUP)].contains("version=1\n") && !setup.path(SECRETS).exists());
+}
+
+#[test]
+fn one_value_is_replaced_and_other_lines_stay() {
+    for (old, new) in [
+        ("a=1\nk=old\n# k=old\n", "a=1\nk=new\n# k=old\n"),
+        ("# ends in \\\n k : one \\\r\n  two\r\nb=2", "# ends in \\\nk=new\nb=2"),
+        ("a=\\\n k=inside\nk=1\nk=2", "a=\\\n k=inside\nk=new\n"),
+        ("kk=1", "kk=1\nk=new\n"),
+    ] {
+        assert_eq!(with_value(old, "k", "new"), new);
+    }
 }
 
 #[test]
@@ -204,6 +243,7 @@ fn invalid_clusters_are_refused_before_a_directory_is_created() {
         ("a --override node.id=7", "cannot set node.id"),
         ("a --override num.partitions=x", "would not start"),
         ("a --override corelog.registry.listener=:8081", "corelog.registry.ssl.enable=true"),
+        ("a --remote-metrics --config-dir /a:b", "without :"),
         ("a --certificates /nowhere", "neither a.pem"),
         (&too_many, "At most 500"),
     ] {
@@ -257,7 +297,7 @@ fn the_saved_file_is_read_as_editors_save_it_and_has_a_bound() {
         std::fs::write(setup.path(SETUP), text).unwrap();
         setup.run("add-node b")
     };
-    assert!(add_to(&text.replace("version=1", "version=2")).unwrap_err().contains("later version"));
+    assert!(add_to(&text.replace("version=1", "version=3")).unwrap_err().contains("later version"));
     assert!(add_to(&"#".repeat(FILE_BYTES_MAX as usize + 1)).unwrap_err().contains("larger than"));
     add_to(&format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
 }
