@@ -1,12 +1,17 @@
 """The manual's guides to Debezium and MirrorMaker 2, followed as they are written."""
 
+import re
+import shlex
 from contextlib import ExitStack, closing
+
+import pytest
+from scenarios.cluster.test_cluster_setup import wait_until_healthy
 
 from harness import manual
 from harness.connect import compat_java, wait_for
-from harness.paths import CORELOG, TOOLS
+from harness.paths import TOOLS
 from harness.postgres import Postgres
-from harness.process import Running, free_port, run
+from harness.process import Running, free_port
 
 
 def start(cleanup, directory, name, *arguments):
@@ -26,20 +31,43 @@ def test_a_tables_rows_arrive_through_debezium(make_broker, tmp_path):
         manual.assert_shows(page, "read", manual.follow(page, "read", tmp_path, address))
 
 
-def test_a_group_fails_over_to_the_second_data_centre(make_broker, tmp_path):
-    def tool(broker, name, *arguments, **options):
-        return run([CORELOG, name, "--bootstrap-server", broker.address, "--topic", "orders", *arguments], **options).out.split()
+@pytest.mark.container
+@pytest.mark.timeout(400)
+def test_applications_fail_over_to_a_second_secured_cluster(network):
+    page, workstation = "docs/cluster/MIRRORING.md", network.workstation
+    for directory, host in ("cluster", "kafka1.example.com"), ("standby", "standby1.example.com"):
+        # Each site is one machine here, and runs its three nodes from the workstation's files.
+        site = network.add(host)
+        steps = workstation.shell(f"corelog cluster-setup create --dir {directory} {host} {host} {host}").out
+        site.shell("".join(re.findall(r"(?m)^  .*\n", steps[: steps.index("The cluster serves")])))
+        for port in 9644, 9645, 9646:
+            wait_until_healthy(site, port)
+    workstation.shell(manual.example("docs/cluster/SECURED_CLUSTER.md", "sh first-user", {"--partitions 6": "--partitions 1"}))
+    workstation.shell(manual.example(page, "sh users"))
+    as_admin = "--command-config cluster/admin.properties --topic orders"
+    workstation.shell(f"seq 0 29999 | corelog console-producer {as_admin}")
+    groups = {"billing": 30_000, "near": 29_000, "halfway": 15_000}
+    for group, count in groups.items():
+        workstation.shell(f"corelog console-consumer {as_admin} --group {group} --from-beginning --max-messages {count}")
 
-    page, main, standby = "docs/cluster/MIRRORING.md", make_broker().start(), make_broker().start()
-    tool(main, "console-producer", input="".join(f"{number}\n" for number in range(300)))
-    tool(main, "console-consumer", "--group", "billing", "--from-beginning", "--max-messages", "200")
-    address = {"standby1.example.com:9092": standby.address}
-    text = manual.example(page, "properties", {"kafka1.example.com:9092": main.address, "factor=3": "factor=1", **address})
-    # Each cluster has a single node here.
-    internal = "checkpoints.topic heartbeats.topic offset-syncs.topic config.storage offset.storage status.storage".split()
-    (tmp_path / "mirror.properties").write_text(text + "".join(f"{name}.replication.factor=1\n" for name in internal))
-    with ExitStack() as cleanup:
-        start(cleanup, tmp_path, "mirror.MirrorMaker", "mirror.properties", "--clusters", "standby")
-        wait_for(lambda: "orders" in manual.follow(page, "check", tmp_path, address, check=False), "the group's offsets", 150, pause=1)
-    (first,) = tool(standby, "console-consumer", "--group", "billing", "--max-messages", "1")
-    assert 0 < int(first) <= 200
+    def offsets():
+        described = workstation.shell(manual.example(page, "sh check", {"--group billing": "--all-groups"}), check=False).out
+        return {group: int(offset) for group, offset in re.findall(r"(?m)^(\w+) +orders +0 +(\d+)", described)}
+
+    (workstation.home / "mirror.properties").write_text(manual.example(page, "properties"))
+    program = "echo $$ >mirror.pid; exec " + shlex.join(compat_java("org.apache.kafka.connect.mirror.MirrorMaker"))
+    mirror = Running(workstation.command("bash", "-ec", manual.example(page, "sh start", {"bin/connect-mirror-maker.sh": program})), "mirror")
+    try:
+        wait_for(lambda: (now := offsets()).keys() == groups.keys() and now["billing"] == 30_000, "the groups' offsets", 150, pause=1)
+    finally:
+        print(mirror)
+        workstation.shell("kill -KILL $(<mirror.pid)", check=False)
+        mirror.kill()
+    network.machines["kafka1.example.com"].power_off()
+
+    read_again = {group: groups[group] - offset for group, offset in offsets().items()}
+    print("read again:", read_again)
+    assert min(read_again.values()) == 0, "no group skips a record"
+    assert workstation.shell(manual.example(page, "sh fail-over")).out == "after\n"
+    only_the_address = "corelog topics --list --command-config cluster/users/shop.properties --bootstrap-server standby1.example.com:9092"
+    assert "certificate" in workstation.shell(f"{only_the_address} 2>&1", check=False).out
