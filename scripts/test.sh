@@ -72,6 +72,7 @@ missing_packages() { # Debian packages of the commands that are missing
   has mosquitto || has /usr/sbin/mosquitto || want+=(mosquitto)
   has mosquitto_pub || want+=(mosquitto-clients)
   has make || want+=(make)
+  has strace || want+=(strace)
   has g++ || want+=(g++)
   [ -e /usr/include/zstd.h ] && [ -e /usr/include/zlib.h ] && [ -e /usr/include/openssl/ssl.h ] || want+=(libzstd-dev zlib1g-dev libssl-dev) # for librdkafka's own tests
   has curl || want+=(curl ca-certificates)

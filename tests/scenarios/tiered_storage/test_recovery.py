@@ -828,6 +828,8 @@ def test_an_order_to_delete_ends_when_tiering_is_turned_on_again_and_an_inherite
     node.broker.stop()
     objects = topic.objects(root)
     as_printed("take-ownership", node)
+    # The store is then listed before the orders are.
+    node.broker.prefix = ["strace", "-Dfq", "--seccomp-bpf", "-o/dev/null", "-P", node.broker.data, "-e", "getdents64", "-e", "inject=getdents64:delay_enter=100ms"]
     node.broker.start(**{"remote.log.manager.task.interval.ms": 100})
     let_retention_run(node, "new")
     assert objects and topic.objects(root) == objects and orders() == [order]

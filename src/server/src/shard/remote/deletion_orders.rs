@@ -7,6 +7,7 @@ use crate::shard::Shard;
 use crate::shard::hung_disks::unless_hung;
 use corelog_base::{Offset, Uuid};
 use corelog_cluster::peer::before;
+use corelog_log::directories::dir::LogDir;
 use corelog_log::removal::disk;
 use corelog_log_dirs::tiered::{deletion_order_path, is_tiered, read_deletion_orders, write_deletion_orders};
 use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType, recovery};
@@ -79,21 +80,27 @@ impl DeletionOrders {
         self.unsaved.borrow_mut().extend(ids.into_iter().filter(|id| self.contains(id)));
     }
 
+    /// Reads the orders' files. Until that has ended once, `contains` lacks the orders of earlier processes.
+    pub(super) async fn load(&self, dirs: impl Iterator<Item = &LogDir>) {
+        let is_first = !self.is_loaded.get();
+        for dir in dirs {
+            let path = dir.path().to_owned();
+            let read = Disk::of(&path).run(move || read_deletion_orders(&path).unwrap_or_default());
+            for id in unless_hung(dir.health(), read).await.unwrap_or_default() {
+                self.inherited.borrow_mut().extend((is_first && !self.contains(&id)).then_some(id));
+                self.idle_scans.borrow_mut().entry(id).or_default();
+            }
+        }
+        self.is_loaded.set(true);
+    }
+
     /// Once per scan. `unused` are the topics that have segments, and are unknown or not tiered. Orders expire only while that
     /// list `is_complete`. The order of a topic that is tiered again ends at once.
     pub(super) async fn refresh(&self, shard: &Shard, unused: &BTreeSet<Uuid>, is_complete: bool) {
         let is_complete = is_complete && shard.borrow_image().offset() >= self.ordered_at.get();
         self.save(shard).await;
-        let is_first = !self.is_loaded.replace(true);
-        if is_first || unused.iter().any(|id| !self.contains(id)) {
-            for dir in working_dirs(shard) {
-                let path = dir.path().to_owned();
-                let read = Disk::of(&path).run(move || read_deletion_orders(&path).unwrap_or_default());
-                for id in unless_hung(dir.health(), read).await.unwrap_or_default() {
-                    self.inherited.borrow_mut().extend((is_first && !self.contains(&id)).then_some(id));
-                    self.idle_scans.borrow_mut().entry(id).or_default();
-                }
-            }
+        if !self.is_loaded.get() || unused.iter().any(|id| !self.contains(id)) {
+            self.load(working_dirs(shard)).await;
         }
         let (mut expired, image) = (Vec::new(), shard.image());
         let is_withdrawn = |id: &Uuid| {

@@ -79,7 +79,9 @@ impl Metadata {
                 found.inspect_err(|error| tracing::warn!("cannot look for a lost history's topics: {error}")).ok()?
             }
         };
-        found.retain(|topic| !self.shard.remote.deletion_orders.contains(&topic.id));
+        let orders = &self.shard.remote.deletion_orders;
+        orders.load(super::working_dirs(&self.shard)).await;
+        found.retain(|topic| !orders.contains(&topic.id));
         Some(found)
     }
 }
