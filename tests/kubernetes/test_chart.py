@@ -29,7 +29,8 @@ def test_without_values_one_node_serves_and_its_data_outlasts_the_release(namesp
     release.shell("helm template other ./chart -f chart/production.yaml -s templates/scale-down.yaml -s templates/roll.yaml | kubectl apply --dry-run=server -f -")
     release.follow("uninstall")
     release.shell("helm install corelog ./chart --wait --set-json 'config={\"ssl.key.password\": \"$(ROLE) $$\"}'")
-    assert "password=$(ROLE) $$\n" in namespace.execute("corelog-0", "cat", "/mnt/shared/config/server.properties").out
+    properties = namespace.execute("corelog-0", "cat", "/mnt/shared/config/server.properties").out
+    assert "password=$(ROLE) $$\n" in properties and "corelog.oauthbearer.username.prefix=oauth:\n" in properties
     assert (release.cluster_id(), release.records("orders", 1)) == (cluster_id, ["hello"])
 
     release.lose_volumes("corelog-0")

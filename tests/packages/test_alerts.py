@@ -83,3 +83,8 @@ def test_an_alert_fires_before_a_limit_of_memory_is_reached(alert, memory, tmp_p
 )
 def test_only_one_of_two_kinds_of_failure_needs_an_operator(alert, counter, values, minutes, tmp_path):
     check_firing({counter % value: "0+1x11 11x30" for value in values}, alert, 1, minutes, tmp_path, lasts=25)
+
+
+@pytest.mark.parametrize("name", ["topics_summed", "partitions_left_out", "users_summed"])
+def test_an_alert_tells_of_series_that_are_left_out(name, tmp_path):
+    check_firing({f'corelog_metrics_{name}{{job="c",instance="a"}}': "0 5x60 0"}, "MetricsLeftOut", 1, 60, tmp_path)

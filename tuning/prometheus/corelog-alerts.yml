@@ -395,3 +395,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has dropped MQTT messages: {{ $labels.reason }}"
           runbook_url: docs/operate/TROUBLESHOOTING.md#mqtt
+      - alert: MetricsLeftOut
+        expr: max by (job, instance) ({__name__=~"corelog_metrics_(topics_summed|users_summed|partitions_left_out|groups_left_out|group_offsets_left_out)"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has more topics, partitions, groups or users than series, so the quietest have none"
+          runbook_url: docs/reference/HEALTH.md#metrics

@@ -240,6 +240,9 @@ data:
     corelog profile add node --replace --bootstrap-server "$(brokers_except none)" --command-config $run/client.properties &>/dev/null
     if [ -d $tls ] || [ -d $users ]; then . $scripts/secrets.sh; fi
     prepare_volume
+    if [ -f $token_prefix ] && [[ $'\n'$PROPERTIES != *$'\n'corelog.oauthbearer.username.prefix=* ]]; then
+      echo corelog.oauthbearer.username.prefix=oauth: >>$run/server.properties
+    fi
     rm -f $run/waits
     CORELOG_FORMAT=never exec corelog env:
   volume.sh: |
@@ -250,6 +253,8 @@ data:
     controllers="$CONTROLLERS in $CONTROLLER_PODS"
     # Where recover.sh works on its copy of a metadata log.
     staged=/var/lib/kafka/data/corelog-recovery
+    # Token users get a prefix only in a cluster that began with it. Each volume has a copy, because a node must start without the API server.
+    token_prefix=/var/lib/kafka/data/corelog-token-prefix
     field() { [[ ! $response =~ \""$1"\":\"?([^\",]*) ]] || echo "${BASH_REMATCH[1]}"; }
     # Reads the config map, after making or completing it. Of several pods the first wins, by resourceVersion.
     read_record() {
@@ -277,6 +282,7 @@ data:
         fi
       fi
       for ((n = 0; n < CONTROLLERS; n++)); do nodes+=${has_run:+,\"node-$((first_voter + n))\":\"formatted\"}; done
+      [ -n "$has_run" ] && [ ! -f $token_prefix ] || nodes+=,\"token-prefix\":\"true\"
       cluster_id=${cluster_id:-${volume_id:-${CLUSTER_ID:-$(corelog storage random-uuid)}}}
       api PATCH "$record_path" \
         "{\"metadata\":{\"resourceVersion\":\"$version\"},\"data\":{\"id\":\"$cluster_id\",\"controllers\":\"$controllers\"$nodes}}"
@@ -305,7 +311,7 @@ data:
     }
     # Returns when the volume is formatted and recorded.
     prepare_volume() {
-      local volume_id recorded
+      local volume_id recorded has_prefix
       rm -rf $staged
       volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
       [ -n "$volume_id" ] || ! compgen -G '/var/lib/kafka/data/*/*.log' >/dev/null ||
@@ -323,7 +329,7 @@ data:
         [ "${volume_id:-$(field id)}" = "$(field id)" ] ||
           echo "The config map $record has the id $(field id), and this volume has $volume_id. Using the volume's."
         [ -z "$volume_id" ] || export CLUSTER_ID=${CLUSTER_ID:-$volume_id}
-        recorded=$(field "node-$node")
+        recorded=$(field "node-$node") has_prefix=$(field token-prefix)
         [ -z "$volume_id" ] || break
         case ${CORELOG_FORMAT:-} in
           never) fail "The volume is empty, and CORELOG_FORMAT is never." ;;
@@ -344,6 +350,7 @@ data:
         export CLUSTER_ID=${CLUSTER_ID:-$(field id)}
         CORELOG_FORMAT=only corelog env:
       fi
+      [ -z "$has_prefix" ] || [ -f $token_prefix ] || { : >$token_prefix; sync $token_prefix "${token_prefix%/*}"; }
       until [ -n "$recorded" ] || api PATCH "$record_path" "{\"data\":{\"node-$node\":\"formatted\"}}"; do
         waits "Cannot write the config map $record. The API server said: $status"
       done

@@ -7,3 +7,4 @@ pub mod health;
 pub mod peer;
 pub mod raft;
 pub mod replication;
+pub mod usage;

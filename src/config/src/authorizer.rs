@@ -65,6 +65,9 @@ pub(super) fn refusal(given: &BTreeMap<String, String>, warnings: &mut Vec<Strin
     if text(SUPER_USERS).split(',').skip(1).any(|part| part.trim().starts_with("User:")) {
         warnings.push(format!("{SUPER_USERS} are separated by semicolons: a comma is part of a name"));
     }
+    if super_users(text(SUPER_USERS)).any(|user| user.starts_with("Group:")) {
+        warnings.push(format!("{SUPER_USERS} takes no groups: give the group ACLs instead"));
+    }
     match text(CLASS) {
         old if ZOOKEEPER_AUTHORIZERS.contains(&old) => Some(format!(
             "{CLASS} is set to {old}, which keeps its ACLs in ZooKeeper and was removed from Apache Kafka. Set \

@@ -299,6 +299,7 @@ impl Config {
             AdminListener::parse(s.text("corelog.admin.listener").unwrap_or("")).map_err(|e| errors.push(e)).ok();
         let admin_listener = super::admin_access::check(s).map_err(|e| errors.extend(e)).ok().and(admin_listener);
         errors.extend(super::registry::refusals(s));
+        errors.extend(super::topic_rules::refusals(s));
         let log_dirs = log_dirs(s).and_then(|dirs| check_cordoned(&dirs, s).map(|()| dirs));
         let log_dirs = log_dirs.map_err(|e| errors.push(e)).ok();
         let log_defaults = TopicDefaults::from_settings(s).map_err(|e| errors.push(e)).ok();

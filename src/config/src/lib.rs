@@ -47,6 +47,7 @@ mod streams_groups;
 mod synonyms;
 pub mod table;
 pub mod topic;
+pub mod topic_rules;
 mod typing;
 pub mod value;
 mod variables;

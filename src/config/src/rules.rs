@@ -99,7 +99,8 @@ pub(super) fn loopback(settings: &Settings, listeners: &Listeners) -> Vec<String
 
 /// The key behind `listener.name.<listener>.` or `listener.name.<listener>.<mechanism>.`, where it is one of security.
 pub(super) fn key_of_listener(name: &str) -> Option<&'static KeyDef> {
-    const FAMILIES: [&str; 4] = ["ssl.", "sasl.", "principal.builder.class", "connections.max.reauth.ms"];
+    const FAMILIES: [&str; 5] =
+        ["ssl.", "sasl.", "principal.builder.class", "connections.max.reauth.ms", "corelog.oauthbearer."];
     let rest = name.strip_prefix("listener.name.")?;
     let tails = rest.match_indices('.').map(|(at, _)| &rest[at + 1..]);
     tails.filter(|tail| FAMILIES.iter().any(|family| tail.starts_with(family))).find_map(|key| Table::broker().get(key))
@@ -121,9 +122,10 @@ fn refusal(name: &str) -> String {
     if name == OLD_TOKEN_KEY {
         return format!("{name} has had no effect since Apache Kafka 4.0: rename it to delegation.token.secret.key");
     }
+    let instead = if name.ends_with("policy.class.name") { " and use corelog.topic.policy" } else { "" };
     format!(
         "{name} is set, but corelog cannot load Java classes and does not start without the checks of that class. \
-         Remove the key, or set {UNGUARDED}=true to inspect the node on loopback listeners only"
+         Remove the key{instead}, or set {UNGUARDED}=true to inspect the node on loopback listeners only"
     )
 }
 

@@ -134,6 +134,11 @@ fn broker_keys(topic_key: &str) -> &'static [(&'static str, i64)] {
     SYNONYMS.iter().find(|(name, _)| *name == topic_key).map(|(_, chain)| *chain).unwrap_or_default()
 }
 
+/// Whether a broker key is the default of a topic key.
+pub fn is_topic_default(broker_key: &str) -> bool {
+    SYNONYMS.iter().any(|(_, chain)| chain.iter().any(|(key, _)| *key == broker_key))
+}
+
 /// The topic-level defaults of one broker, with where each came from.
 #[derive(Clone, Debug)]
 pub struct TopicDefaults {
@@ -176,6 +181,10 @@ impl TopicDefaults {
     /// The configuration of a topic without overrides.
     pub fn config(&self) -> TopicConfig {
         resolve::<[(&str, &str); 0], _, _>([], self)
+    }
+
+    pub(super) fn value(&self, name: &str) -> &Value {
+        self.row(name).map_or(&Value::Null, |row| &row.value)
     }
 
     /// The default of one key as text.

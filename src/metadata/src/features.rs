@@ -40,6 +40,8 @@ pub const LOG_END_REPORTS: &str = "corelog.log.end.reports";
 pub const CRASH_DETECTION: &str = "corelog.crash.detection";
 /// Declared by a broker that hands its leaderships over when the controller asks. It is never finalized.
 pub const LEADER_HANDOVER: &str = "corelog.leader.handover";
+/// Declared by a node that enforces the topic policy, protected topics and the ACLs of groups. It is never finalized.
+pub const TOPIC_RULES: &str = "corelog.topic.rules";
 /// Its highest level is the `min.insync.replicas` that a broker's properties name. It is never finalized.
 pub const GIVEN_MIN_ISR: &str = "corelog.given.min.isr";
 /// Its highest level is one more than the generation in which a broker may change the object store. It is never finalized.

@@ -10,7 +10,7 @@ use corelog_security::acl::{Operation, Requester, ResourceType};
 use corelog_security::quota::{Bucket, ClientBuckets, QuotaType};
 use corelog_security::sasl::{Identity, SaslListener};
 use corelog_security::{Principal, scram};
-use corelog_server::local::{Authenticated, Service};
+use corelog_server::local::{Authenticated, Counts, Meter, Service};
 use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -38,6 +38,7 @@ pub struct User {
     pub client_id: Arc<str>,
     /// When its token or its SASL session ends.
     pub expires: Option<Instant>,
+    meter: Rc<Meter>,
     /// Only if its credential can be revoked.
     login: Option<Box<Identity>>,
     /// `None` without an authorizer.
@@ -95,7 +96,18 @@ impl Access {
             || authorizer.as_ref().is_some_and(|it| it.super_users.contains(principal.as_str()));
         let requester = |config| Box::new(Requester { config, principal: principal.clone(), host: peer.into() });
         let requester = authorizer.map(requester);
-        Ok(User { principal, peer, client_id, expires, login, requester, is_exempt, buckets: RefCell::default() })
+        let meter = self.service.meter(peer, &principal, &client_id);
+        Ok(User {
+            principal,
+            peer,
+            client_id,
+            expires,
+            meter,
+            login,
+            requester,
+            is_exempt,
+            buckets: RefCell::default(),
+        })
     }
 
     /// Without a user name, or without a mechanism for passwords, the password is an OAuth token.
@@ -178,8 +190,13 @@ impl Access {
         self.allows(user, Operation::Read, ResourceType::Topic, self.context.shared.routing.name(topic))
     }
 
-    /// Charges the user's quota, and returns the end of the pause that it demands.
+    /// Counts the user's bytes, charges its quota, and returns the end of the pause that this demands.
     pub fn throttle(&self, user: &User, quota_type: QuotaType, units: usize) -> Option<Instant> {
+        match quota_type {
+            QuotaType::Produce => user.meter.count(Counts { requests: 1, bytes_in: units as u64, bytes_out: 0 }),
+            QuotaType::Fetch => user.meter.count(Counts { bytes_out: units as u64, ..Counts::default() }),
+            _ => {}
+        }
         self.with_bucket(user, quota_type, |bucket| {
             let now = clock::mono();
             let pause = Some(bucket.charge(units as u64, now)).filter(|pause| !pause.is_zero())?;

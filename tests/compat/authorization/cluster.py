@@ -100,11 +100,14 @@ class Cluster(Node):
             self.settle()
         return name
 
+    def user_acls(self):
+        return (each for user in USERS for each in user.acls())
+
     def populate(self):
         # Apache Kafka sets this by itself, and CreateTopics tells where a value comes from.
         default = dict(ResourceType=4, Configs=[dict(Name="min.insync.replicas", Value="1")])
         self.admin("IncrementalAlterConfigs", 1, Resources=[default])
-        self.admin("CreateAcls", 3, Creations=[each for user in USERS for each in user.acls()])
+        self.admin("CreateAcls", 3, Creations=list(self.user_acls()))
         assert not errors(self.ask("owner", "CreateDelegationToken", 2, MaxLifetimeMs=-1))
         topics = [self.topic("a-topic"), self.topic("b-topic")]
         for kind, key in enumerate(["g", "t", "g:AAAAAAAAAAAAAAAAAAAAAQ:0"]):

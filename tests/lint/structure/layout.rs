@@ -30,7 +30,7 @@ pub const ONLY_IN_RING: &[&str] = &[
 pub const MODULES: &[(&str, &[&str])] = &[
     ("base", &["*", "pattern"]),
     ("security", &["*", "quota", "audit", "transport"]),
-    ("cluster", &["peer", "raft", "replication", "balancer", "controller", "health"]),
+    ("cluster", &["peer", "raft", "replication", "balancer", "controller", "health", "usage"]),
     ("coordinator", &["share_partition", "*"]),
     (
         "remote_storage",
@@ -123,6 +123,7 @@ pub const FOLDERS: &[(&str, &[&str])] = &[
             "coordination",
             "share",
             "repair",
+            "usage",
         ],
     ),
 ];

@@ -263,6 +263,18 @@ impl Cluster {
         self.call(|cluster| cluster.ask(at, request))
     }
 
+    /// Asks the brokers with these ids at the same time, each once. The outcomes are in their order.
+    pub fn ask_brokers<Q: Ask>(&self, ids: &[i32], request: &Q) -> Vec<Result<Q::Answer, ClientError>> {
+        let send = |id: &i32| {
+            let mut connection = self.connect(*id, self.answer_by())?;
+            connection.send(request, self.answer_by()).map(|sent| (connection, sent))
+        };
+        let sent = Vec::from_iter(ids.iter().map(send));
+        sent.into_iter()
+            .map(|it| it.and_then(|(mut connection, sent)| connection.answer_to(&sent, request, self.answer_by())))
+            .collect()
+    }
+
     /// A broker that is connected, or the bootstrap connection (`None`).
     fn any(&mut self, until: Instant) -> Result<Option<i32>, ClientError> {
         self.drop_closed();

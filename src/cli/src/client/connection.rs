@@ -287,6 +287,14 @@ impl Connection {
     /// use after an error of the network or a signal.
     pub fn ask<Q: Ask>(&mut self, request: &Q, until: Instant) -> Result<Q::Answer, ClientError> {
         let sent = self.send(request, until)?;
+        self.answer_to(&sent, request, until)
+    }
+
+    /// Waits for the answer to a request that was sent.
+    ///
+    /// # Errors
+    /// As of [`Self::ask`].
+    pub fn answer_to<Q: Ask>(&mut self, sent: &Sent<Q>, request: &Q, until: Instant) -> Result<Q::Answer, ClientError> {
         self.wait_for(sent.id, until)?.read(request)
     }
 

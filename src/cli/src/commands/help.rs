@@ -22,7 +22,7 @@ const GROUPS: &[(&str, &str)] = &[
     (
         "Cluster",
         "node balancer reassign-partitions leader-election log-dirs cluster metadata-quorum features acls \
-         delegation-tokens client-metrics broker-api-versions",
+         connections usage delegation-tokens client-metrics broker-api-versions",
     ),
     (
         "Setting up",

@@ -26,6 +26,7 @@ mod table;
 mod takeover;
 mod testing;
 mod top;
+mod usage;
 
 use crate::client::ClientError;
 use crate::registry_client::RegistryError;

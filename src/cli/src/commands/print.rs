@@ -48,14 +48,24 @@ pub fn json(streams: &mut Streams<'_>, value: &Json) -> io::Result<()> {
 /// # Errors
 /// Of writing.
 pub fn table<const N: usize>(streams: &mut Streams<'_>, columns: [&str; N], rows: &[[String; N]]) -> io::Result<()> {
-    let head = columns.map(str::to_owned);
-    let all = || std::iter::once(&head).chain(rows);
-    let widths: [usize; N] = std::array::from_fn(|column| {
-        let cells = all().filter_map(|row| row.get(column));
-        cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-    });
-    for row in all() {
-        for (cell, width) in row.iter().zip(widths) {
+    text_table(streams, columns, rows.iter().map(|row| row.to_vec()))
+}
+
+/// As [`table`], for columns that are chosen at run time.
+///
+/// # Errors
+/// Of writing.
+pub fn text_table(
+    streams: &mut Streams<'_>,
+    titles: impl IntoIterator<Item = impl Display>,
+    rows: impl Iterator<Item = Vec<String>>,
+) -> io::Result<()> {
+    let head = Vec::from_iter(titles.into_iter().map(|title| title.to_string()));
+    let (columns, all) = (0..head.len(), Vec::from_iter(std::iter::once(head).chain(rows)));
+    let width = |column| all.iter().filter_map(|row| row.get(column)).map(|cell: &String| cell.chars().count()).max();
+    let widths = Vec::from_iter(columns.map(|column| width(column).unwrap_or(0)));
+    for row in &all {
+        for (cell, width) in row.iter().zip(&widths) {
             write!(streams.out, "{cell:<width$}\t")?;
         }
         writeln!(streams.out)?;

@@ -67,6 +67,8 @@ pub const TOOLS: &[Tool] = &[
     testing::replica_verification::TOOL,
     super::profile::TOOL,
     super::top::TOOL,
+    super::usage::connections::TOOL,
+    super::usage::by_prefix::TOOL,
     scripts::TOOL,
 ];
 

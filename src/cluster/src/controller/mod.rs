@@ -83,6 +83,11 @@ impl Refusal {
         Self { code, message: Some(message.to_string()) }
     }
 
+    /// The topic policy, or the protection of a topic, refuses it.
+    pub fn by_policy(violation: impl std::error::Error) -> Self {
+        Self::new(ErrorCode::PolicyViolation, violation)
+    }
+
     fn too_many_records() -> Self {
         Self::new(ErrorCode::PolicyViolation, "Unable to perform excessively large batch operation.")
     }

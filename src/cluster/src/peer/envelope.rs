@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use corelog_base::ErrorCode;
+use corelog_metadata::image::acls::GROUP_PREFIX;
 use corelog_protocol::messages::{DefaultPrincipalData, EnvelopeRequest, RequestHeader, ResponseHeader};
 use corelog_protocol::{DecodeError, Decoder, EncodeError, Encoder, Message, Request, Str};
 use corelog_security::Principal;
@@ -58,7 +59,7 @@ pub fn origin(request: &EnvelopeRequest) -> Result<Origin, ErrorCode> {
     let octets = &request.client_host_address[..];
     let address = <[u8; 4]>::try_from(octets).map(IpAddr::from).or(<[u8; 16]>::try_from(octets).map(IpAddr::from));
     Ok(Origin {
-        principal: Principal::new(&principal.r#type, &principal.name),
+        principal: Principal::new(&principal.r#type, &principal.name).with_groups(&principal.groups),
         by_delegation_token: principal.token_authenticated,
         address: address.map_err(|_| ErrorCode::InvalidRequest)?,
         client_id: None,
@@ -78,6 +79,7 @@ fn principal(origin: &Origin) -> Result<Bytes, EncodeError> {
         r#type: origin.principal.principal_type().into(),
         name: origin.principal.name().into(),
         token_authenticated: origin.by_delegation_token,
+        groups: origin.principal.groups().filter_map(|it| it.strip_prefix(GROUP_PREFIX)).map(Into::into).collect(),
     };
     let mut out = Encoder::new();
     out.i16(PRINCIPAL_VERSION);

@@ -19,6 +19,8 @@ const DYNAMIC: &[&str] = &[
     "corelog.balancer.interval.ms",
     "corelog.balancer.mode",
     "corelog.flush.mode",
+    "corelog.protected.topics",
+    "corelog.topic.policy",
     "errors.deadletterqueue.auto.create.topics.enable",
     "errors.deadletterqueue.topic.name.prefix",
     "follower.fetch.last.tiered.offset.enable",

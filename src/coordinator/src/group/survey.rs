@@ -70,6 +70,15 @@ impl Groups {
         classic.chain(consumers).chain(streams).cloned().collect()
     }
 
+    /// Greater for a group that has members, and then for one that has committed more recently.
+    pub fn activity(&self, name: &str) -> (bool, i64) {
+        let first = self.offsets.group(name).and_then(|topics| topics.values().next()?.values().next());
+        match self.survey(name).is_some_and(|group| group.members > 0) {
+            true => (true, 0),
+            false => (false, first.map_or(0, |offset| offset.committed_at.wall.0)),
+        }
+    }
+
     /// One group, without its offsets yet.
     pub fn survey(&self, name: &str) -> Option<GroupFacts> {
         let classic = self.groups.get(name).map(|group| (&group.id, group.members().len()));

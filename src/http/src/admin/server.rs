@@ -188,12 +188,19 @@ impl Handler for Routes {
                 http_server::response(status, "application/json", format!("{}\n", names.health(body)))
             }
             "/ready" => readiness::response(ready::check(&self.admin).await),
-            "/diagnosis" if self.admin.phase() != Phase::Serving => status_response(StatusCode::SERVICE_UNAVAILABLE),
+            "/usage" if self.admin.node.is_controller() => status_response(StatusCode::NOT_FOUND),
+            "/usage" if names == Names::Hidden => status_response(StatusCode::FORBIDDEN),
+            "/diagnosis" | "/usage" if self.admin.phase() != Phase::Serving => {
+                status_response(StatusCode::SERVICE_UNAVAILABLE)
+            }
             "/diagnosis" => http_server::response(
                 StatusCode::OK,
                 "application/json",
                 format!("{}\n", names.diagnosis(self.console.diagnosis().await)),
             ),
+            "/usage" => {
+                http_server::response(StatusCode::OK, "application/json", format!("{}\n", self.console.usage().await))
+            }
             "/" => http_server::response(StatusCode::OK, TEXT, "corelog\n/metrics\n/health\n"),
             _ => status_response(StatusCode::NOT_FOUND),
         }

@@ -74,6 +74,7 @@ impl Connection {
             clean_start,
             is_persistent: self.session.is_persistent(),
             will_bytes,
+            principal: Some(self.user.principal.clone()),
             revocation: self.writer.revocation().clone(),
         };
         let open = move |it: Rc<Sessions>| async move { it.open(&key, id, request, clients::fence).await };

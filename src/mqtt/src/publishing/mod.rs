@@ -134,9 +134,10 @@ impl Publishing {
     }
 
     /// A stored will outlasts its connection, and does not have the client's address.
-    fn may_publish_will(&self, publisher: Publisher<'_>, route: TopicIndex) -> bool {
+    fn may_publish_will(&self, publisher: Publisher<'_>, login: Option<Principal>, route: TopicIndex) -> bool {
         let Some(config) = &self.context.node.shared().config.authorizer else { return true };
-        let principal = &publisher.user.map_or_else(Principal::anonymous, |_| Principal::user(publisher.user_name()));
+        let stored = || publisher.user.map_or_else(Principal::anonymous, |_| Principal::user(publisher.user_name()));
+        let principal = &login.unwrap_or_else(stored);
         let (host, topic) = (SocketAddr::from(([0, 0, 0, 0], 0)).into(), self.context.shared.routing.name(route));
         self.context.node.with_image(|image| {
             let authorizer = Authorizer { config, acls: image.acls(), principal, host };
@@ -145,12 +146,18 @@ impl Publishing {
     }
 
     /// All steps for a will. It is not retained if there is no room, and dropped if its topic refuses it.
-    pub async fn publish_will(&self, will: &Publish, author: Author<'_>) -> Result<(), Unavailable> {
+    /// `login` is the client's principal, unless its connection is long gone.
+    pub async fn publish_will(
+        &self,
+        will: &Publish,
+        author: Author<'_>,
+        login: Option<Principal>,
+    ) -> Result<(), Unavailable> {
         let Some(route) = self.context.shared.routing.route(&will.topic) else {
             self.context.count_dropped(DropReason::PublishRefused, 1);
             return Ok(());
         };
-        if !self.may_publish_will(author.0, route) {
+        if !self.may_publish_will(author.0, login, route) {
             self.context.count_dropped(DropReason::PublishDenied, 1);
             return Ok(());
         }

@@ -210,7 +210,7 @@ async fn perform(sessions: Rc<Sessions>, key: Key, entry: Entry, job: Job) -> Re
     if job == Job::Advance && value.content.will_delay_seconds().is_some_and(|delay| value.after(delay) <= now) {
         // As a holder before the entry, it deposes nobody, and a client that returns waits for it or revokes it.
         let (id, epoch) = (sessions.context.next_id(), value.epoch.plus(-1).max(Offset::ZERO));
-        sessions.activate(id, epoch, None, Revocation::default());
+        sessions.activate(id, epoch, None, Revocation::default(), None);
         let published = publish_will(&sessions, (&key, id), (entry.holder, value), is_due).await;
         sessions.abandon(id);
         return published;

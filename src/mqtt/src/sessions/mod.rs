@@ -36,6 +36,7 @@ use corelog_base::local::Event;
 use corelog_base::topic::{MQTT_RETAINED_TOPIC, MQTT_SESSIONS_TOPIC};
 use corelog_base::{BrokerId, IdMap, Offset, TimestampMs, Uuid};
 use corelog_ring::{clock, runtime};
+use corelog_security::Principal;
 use futures_lite::future::{or, ready};
 use record::{Phase, Value};
 use std::cell::{Cell, RefCell};
@@ -73,6 +74,8 @@ pub struct OpenRequest {
     pub is_persistent: bool,
     /// The caller has reserved them.
     pub will_bytes: usize,
+    /// With the groups of its token, which a stored will lacks.
+    pub principal: Option<Principal>,
 }
 
 /// Tells a holder that it no longer owns its session, by the holder's id.
@@ -87,6 +90,8 @@ struct Active {
     revocation: Revocation,
     /// Its key has had a tombstone.
     is_removed: bool,
+    /// The client's, if it is one.
+    principal: Option<Principal>,
 }
 
 /// See the module.
@@ -207,7 +212,7 @@ impl Sessions {
         if !self.has_room(key, &request) {
             return Err(SessionError::NoRoom);
         }
-        self.activate(id, NONE, Some(fence), request.revocation);
+        self.activate(id, NONE, Some(fence), request.revocation, request.principal);
         let opened = self.take_over(key, id, request.clean_start).await;
         if opened.is_err() {
             self.write(key, self.holder(id), None);
@@ -216,8 +221,15 @@ impl Sessions {
         opened
     }
 
-    fn activate(&self, id: u64, epoch: Offset, fence: Option<Fence>, revocation: Revocation) {
-        self.active.borrow_mut().insert(id, Active { epoch, fence, revocation, is_removed: false });
+    fn activate(
+        &self,
+        id: u64,
+        epoch: Offset,
+        fence: Option<Fence>,
+        revocation: Revocation,
+        principal: Option<Principal>,
+    ) {
+        self.active.borrow_mut().insert(id, Active { epoch, fence, revocation, is_removed: false, principal });
     }
 
     /// Whether a holder of this process has not released its session.
@@ -392,9 +404,10 @@ impl Sessions {
 
     async fn publish_will(&self, key: &Key, id: u64, content: &Content) -> Result<(), Unavailable> {
         let Some((will, publisher)) = content.will.as_ref().zip(key.publisher()) else { return Ok(()) };
-        let writer = self.active.borrow().get(&id).ok_or(Unavailable)?.revocation.writer();
+        let holder = self.active.borrow().get(&id).map(|it| (it.revocation.writer(), it.principal.clone()));
+        let (writer, principal) = holder.ok_or(Unavailable)?;
         tracing::debug!(?key, holder = ?self.holder(id), "publishing a will");
-        Box::pin(self.publishing.publish_will(&will.message, (publisher, &writer))).await
+        Box::pin(self.publishing.publish_will(&will.message, (publisher, &writer), principal)).await
     }
 
     fn write(&self, key: &Key, holder: Holder, value: Option<&Value>) -> Receipt {

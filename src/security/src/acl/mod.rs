@@ -9,13 +9,11 @@ pub use filter::{ANY, AclFilter, FilterError, MATCH};
 
 use super::Principal;
 use corelog_config::AuthorizerConfig;
-use corelog_metadata::image::acls::{Grants, Patterns};
+use corelog_metadata::image::acls::{EVERYONE, Grants, Patterns};
 use std::sync::Arc;
 
 /// The only name of the cluster resource.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// Matches every principal, of any type.
-const EVERYONE: &str = "User:*";
 /// The name that Kafka tries first when it authorizes by resource type. It decides the outcome under
 /// `allow.everyone.if.no.acl.found`.
 const PROBE_NAME: &str = "hardcode";
@@ -48,7 +46,12 @@ impl<'a> Authorizer<'a> {
         if self.config.super_users.contains(self.principal.as_str()) {
             return EVERY_OPERATION;
         }
-        let grants = union(self.patterns(resource_type).flat_map(|patterns| patterns.matching(name)));
+        let mut grants = union(self.patterns(resource_type).flat_map(|patterns| patterns.matching(name)));
+        // Groups only grant, because some paths lose them.
+        for group in self.acls.groups_with_acls(resource_type, name).filter(|group| self.is_member(group)) {
+            let patterns = self.acls.grants(resource_type, group, self.host);
+            grants.allowed |= union(patterns.flat_map(|patterns| patterns.matching(name))).allowed;
+        }
         if grants == Grants::default() && self.config.allow_if_no_acl && !self.acls.protects(resource_type, name) {
             return EVERY_OPERATION;
         }
@@ -65,7 +68,8 @@ impl<'a> Authorizer<'a> {
                 PatternType::Prefixed => includes(union(patterns.covering(name)).denied),
             })
         };
-        let mut own = self.patterns(resource_type).flat_map(Patterns::iter);
+        let of_groups = self.groups().flat_map(|group| self.acls.grants(resource_type, group, self.host));
+        let mut own = self.patterns(resource_type).chain(of_groups).flat_map(Patterns::iter);
         self.allows(operation, resource_type, PROBE_NAME)
             || own.any(|(pattern_type, name, grants)| includes(grants.allowed) && !is_denied(pattern_type, name))
     }
@@ -74,7 +78,19 @@ impl<'a> Authorizer<'a> {
     /// names a host.
     pub fn may_allow_from_any_host(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         self.allows(operation, resource_type, name)
-            || [self.principal.as_str(), EVERYONE].iter().any(|it| self.acls.names_hosts(resource_type, it))
+            || [self.principal.as_str(), EVERYONE]
+                .into_iter()
+                .chain(self.groups())
+                .any(|it| self.acls.names_hosts(resource_type, it))
+    }
+
+    /// The principals of the client's groups: those of its token, then the stored ones.
+    pub fn groups(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.principal.groups().chain(self.acls.stored_groups(self.principal.as_str()))
+    }
+
+    fn is_member(&self, group: &str) -> bool {
+        self.principal.has_group(group) || self.acls.is_member(self.principal.as_str(), group)
     }
 
     fn patterns(&self, resource_type: ResourceType) -> impl Iterator<Item = &'a Patterns<Grants>> {
@@ -83,7 +99,7 @@ impl<'a> Authorizer<'a> {
     }
 }
 
-fn union(grants: impl Iterator<Item = Grants>) -> Grants {
+fn union<'a>(grants: impl Iterator<Item = &'a Grants>) -> Grants {
     grants.fold(Grants::default(), |a, b| Grants { allowed: a.allowed | b.allowed, denied: a.denied | b.denied })
 }
 

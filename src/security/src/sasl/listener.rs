@@ -1,7 +1,7 @@
 //! From the `sasl.*` keys to the mechanisms of each listener (`SaslChannelBuilder`).
 
 use super::oauth::strimzi::{self, StrimziOptions, StrimziValidator};
-use super::oauth::{ISSUER, OAuthBearer, SignedValidator, UnsecuredValidator};
+use super::oauth::{ISSUER, OAuthBearer, SignedValidator, TokenUsers, UnsecuredValidator, Validator};
 use super::plain::Plain;
 use super::scram::Scram;
 use super::{KeySource, Mechanism};
@@ -63,6 +63,8 @@ pub struct SaslConfig {
     pub tokens: Option<Arc<TokenConfig>>,
     /// The JWKS of all listeners.
     pub key_sources: Vec<Arc<KeySource>>,
+    /// The listeners on which a token can name any user.
+    pub unprefixed_token_listeners: Vec<String>,
     /// To be logged at the start.
     pub warnings: Vec<String>,
 }
@@ -188,21 +190,28 @@ impl SaslConfig {
         module: &LoginModule,
         java: &JavaOptions,
     ) -> Result<OAuthBearer, String> {
-        if names_strimzi(settings) {
+        let mut users = TokenUsers::of(settings).map_err(|error| error.to_string())?;
+        let validator = if names_strimzi(settings) {
             let options = StrimziOptions::of(settings, module, java, &|name| std::env::var(name).ok());
             let validator = StrimziValidator::new(&options, java)?;
             self.key_sources.push(validator.source.clone());
-            return Ok(OAuthBearer::Strimzi(validator));
-        }
-        if names_signed(settings) && settings.is_prefixed(HANDLER) {
+            users.groups = options.groups_claim().map_err(|error| error.to_string())?.or(users.groups);
+            Validator::Strimzi(validator)
+        } else if names_signed(settings) && settings.is_prefixed(HANDLER) {
             let validator = SignedValidator::new(settings, module, java)?;
             self.warnings.extend(validator.warnings().map(|warning| format!("listener {listener}: {warning}")));
             self.key_sources.push(validator.source.clone());
-            return Ok(OAuthBearer::Signed(validator));
+            Validator::Signed(validator)
+        } else {
+            self.warnings.push(format!(
+                "listener {listener} accepts unsecured OAUTHBEARER tokens: anybody can log in as any user"
+            ));
+            Validator::Unsecured(UnsecuredValidator::new(module)?)
+        };
+        if users.prefix.is_empty() && !matches!(&validator, Validator::Strimzi(it) if it.prefixes_all_names()) {
+            self.unprefixed_token_listeners.push(listener.into());
         }
-        self.warnings
-            .push(format!("listener {listener} accepts unsecured OAUTHBEARER tokens: anybody can log in as any user"));
-        UnsecuredValidator::new(module).map(OAuthBearer::Unsecured)
+        Ok(OAuthBearer { validator, users })
     }
 }
 

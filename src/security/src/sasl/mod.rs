@@ -13,5 +13,5 @@ mod tests;
 
 pub use listener::{SaslConfig, SaslConfigError, SaslListener, UnverifiedTokens, unsupported, unverified_tokens};
 pub use mechanism::{Exchange, Failure, Identity, Mechanism, Step, StepContext, StoredCredential};
-pub use oauth::{JwksError, KeySource};
+pub use oauth::{JwksError, KeySource, TOKEN_PREFIX_KEY};
 pub use session::{Admission, Session};

@@ -5,13 +5,14 @@ use super::data::produce_in_transaction::KnownOpen;
 use super::throttle::Throttle;
 use super::timeline::Marks;
 use super::traffic::Traffic;
-use crate::shard::Shard;
 use crate::shard::fetch_session::ImplicitSession;
 use crate::shard::replication::{FollowerPipeline, FollowerSession};
+use crate::shard::usage::{Meter, Names};
+use crate::shard::{Shard, ShardStats};
 use corelog_base::logging::REQUEST;
 use corelog_base::request_budget::MemoryAccount;
 use corelog_base::state_budget::{Account, AccountId, StateKind, User};
-use corelog_base::{BrokerId, ErrorCode, Now};
+use corelog_base::{BrokerId, ErrorCode, Now, Uuid};
 use corelog_config::SecurityProtocol;
 use corelog_protocol::{ApiKey, Message, Str};
 use corelog_ring::runtime::ClientKey;
@@ -68,6 +69,8 @@ pub struct ConnectionInfo {
     pub ending: Ending,
     /// Whose partitions it reads and writes.
     pub traffic: Traffic,
+    /// Counts its requests and bytes. `None` for a client without a socket.
+    pub meter: Option<Rc<Meter>>,
     /// The fetch session of a follower.
     pub follower_session: Cell<Option<Box<FollowerSession>>>,
     /// Where further requests of that session go while one is being answered.
@@ -126,6 +129,7 @@ impl ConnectionInfo {
             sasl: None,
             ending: Ending::default(),
             traffic: Traffic::default(),
+            meter: None,
             follower_session: Cell::default(),
             follower_pipeline: RefCell::default(),
             implicit_session: Cell::default(),
@@ -143,11 +147,35 @@ impl ConnectionInfo {
         }
     }
 
-    /// Counts the connection on `shard` under its software, if that is known.
-    pub fn count_software(&self, shard: &Shard) {
+    /// Counts the connection under its software, if that is known.
+    pub fn count_software(&self, stats: &ShardStats) {
         if let Some(software) = &*self.software.borrow() {
-            self.software_count.set(shard.stats.listeners.count_software(&self.listener, software));
+            self.software_count.set(stats.listeners.count_software(&self.listener, software));
         }
+    }
+
+    /// Its user or its client id has changed.
+    pub(super) fn note_new_names(&self) {
+        self.meter.iter().for_each(|meter| meter.needs_names.set(true));
+    }
+
+    /// Its meter, which has its present names once it has logged in.
+    #[inline]
+    pub fn named_meter(&self) -> Option<&Meter> {
+        let meter = self.meter.as_deref()?;
+        if meter.needs_names.get() && self.sasl.as_ref().is_none_or(|session| session.borrow().is_authenticated()) {
+            let mut names = Names::new(self.principal.borrow().name(), &self.client_id.borrow());
+            names.software =
+                self.software.borrow().as_ref().map(|(name, version)| Names::cut(&format!("{name} {version}")));
+            meter.name(names);
+        }
+        Some(meter)
+    }
+
+    /// It has written or read records of this topic.
+    #[inline]
+    pub(super) fn note_topic(&self, topic: Uuid) {
+        self.meter.iter().for_each(|meter| meter.note_topic(topic));
     }
 
     /// `in_frame` in memory of its own, so that a waiting request does not keep its frame for the client id.
@@ -155,6 +183,7 @@ impl ConnectionInfo {
         let mut own = self.client_id.borrow_mut();
         if *own != *in_frame {
             *own = in_frame.copied();
+            self.note_new_names();
         }
         own.clone()
     }

@@ -33,6 +33,7 @@ mod request_log;
 pub mod table;
 pub mod traffic;
 
+pub use audit::PreviousOffsets;
 pub use cluster::registry_envelope::request_data as registry_request_data;
 pub use context::{ConnectionInfo, RequestContext};
 pub use dispatch::{ResponseHeader, Started, peek, start};

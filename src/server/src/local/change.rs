@@ -5,6 +5,7 @@
 
 use super::client::newest_version;
 use super::{Client, ClientError};
+use crate::api::PreviousOffsets;
 use corelog_base::{BrokerId, ErrorCode, Uuid};
 use corelog_cluster::peer::PeerError;
 use corelog_metadata::MetadataImage;
@@ -52,10 +53,12 @@ pub enum ChangeError {
 
 impl Client<'_> {
     /// Sends `request` to `broker` if the user may make all of it. `timeout` applies to another broker.
+    /// The audit log's lines of an offset reset get `previous`.
     pub async fn send_change<R: Change>(
         &self,
         broker: BrokerId,
         request: &R,
+        previous: PreviousOffsets,
         timeout: Duration,
     ) -> Result<R::Response, ChangeError> {
         let permissions = request.permissions(self.permissions().image()).ok_or(ChangeError::UnknownResource)?;
@@ -78,7 +81,7 @@ impl Client<'_> {
         })?;
         context.api_version = R::older_version(&response).unwrap_or(newest);
         match (encode_to_bytes(request, context.api_version), encode_to_bytes(&response, context.api_version)) {
-            (Ok(request), Ok(response)) => context.audit_exchange(request, response),
+            (Ok(request), Ok(response)) => context.audit_exchange(request, response, previous),
             (Err(e), _) | (_, Err(e)) => {
                 tracing::error!(api = %R::API, error = %e, "cannot write the request to the audit log");
             }

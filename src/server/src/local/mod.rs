@@ -22,10 +22,12 @@ pub use partitions::{PartitionError, REQUEST_TIMEOUT};
 pub use registry::{FencedAppend, FencedAppendError};
 pub use service::{Authenticated, Service};
 
+pub use crate::api::PreviousOffsets;
 pub use crate::partition::Approval;
 pub use crate::shard::SharedServices;
 pub use crate::shard::registry::{SchemaRegistry, ValidationError, ValidationRequest};
 pub use crate::shard::remote::{broker_catalog, metadata_position};
+pub use crate::shard::usage::{Counts, Meter};
 
 use crate::monitor::Monitor;
 use crate::shard::Shard;

@@ -2,6 +2,7 @@
 
 use super::{Client, LocalNode};
 use crate::api::{ConnectionInfo, Login};
+use crate::shard::usage::{Meter, MeterState, Names};
 use corelog_base::local::Lock;
 use corelog_config::SecurityProtocol;
 use corelog_ring::isolation::{Isolation, IsolationError, Threads};
@@ -9,6 +10,7 @@ use corelog_ring::runtime;
 use corelog_security::sasl::{Identity, SaslListener, Session};
 use corelog_security::{Principal, sasl_client};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// What the clients of one service share.
@@ -43,6 +45,17 @@ impl Service {
     /// A client for a user at `peer`. The service must have authenticated `principal`.
     pub fn client(&self, peer: SocketAddr, principal: Principal) -> Client<'_> {
         Client::new(self, self.connection(peer, principal))
+    }
+
+    /// Counts a connection of `user`. Devices are many, so all count under the service's client id.
+    pub fn meter(&self, peer: SocketAddr, user: &Principal, client_id: &str) -> Rc<Meter> {
+        let shard = &self.node.shard;
+        let meter =
+            shard.meters.add(MeterState::new(&shard.shared.ledger, self.listener.into(), peer, shard.now().mono));
+        let mut names = Names::new(user.name(), client_id);
+        names.client_account = self.client_id.into();
+        meter.name(names);
+        meter
     }
 
     /// A client with the node's own rights. The service must filter what it shows of the answers.

@@ -8,6 +8,7 @@ use corelog_base::TopicPartition;
 use corelog_coordinator::Coordinator;
 use corelog_coordinator::group::{GroupFacts, Groups};
 use corelog_ring::runtime;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 /// Groups that a survey describes one by one.
 pub const GROUPS_MAX: usize = 1000;
+const GROUPS_AT_ONCE: usize = 500;
 /// Committed offsets copied before others have their turn on the core.
 const OFFSETS_AT_ONCE: usize = 1000;
 /// Committed offsets copied on a core in all. A group whose offsets do not fit is left out: half of them would tell less
@@ -25,7 +27,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Owner = Rc<Coordinator<Groups>>;
 
-/// The first groups by name, and how many there are.
+/// The most active groups, and how many there are.
 pub async fn ask(shard: &Rc<Shard>) -> (Vec<GroupFacts>, usize) {
     let mut names: Vec<(Arc<str>, Owner)> = Vec::new();
     for owner in shard.coordinators.running::<Groups>() {
@@ -33,10 +35,17 @@ pub async fn ask(shard: &Rc<Shard>) -> (Vec<GroupFacts>, usize) {
         runtime::yield_now().await;
     }
     let count = names.len();
-    // The same ones in each scrape.
     if count > GROUPS_MAX {
-        names.select_nth_unstable_by(GROUPS_MAX, |a, b| a.0.cmp(&b.0));
-        names.truncate(GROUPS_MAX);
+        let mut ranked = Vec::with_capacity(count);
+        for (seen, (name, owner)) in names.into_iter().enumerate() {
+            ranked.push((Reverse(owner.look(|groups| groups.activity(&name))), name, owner));
+            if seen % GROUPS_AT_ONCE == GROUPS_AT_ONCE - 1 {
+                runtime::yield_now().await;
+            }
+        }
+        // The name decides among equals, so that each scrape has the same ones.
+        ranked.select_nth_unstable_by(GROUPS_MAX, |a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
+        names = ranked.into_iter().take(GROUPS_MAX).map(|(_, name, owner)| (name, owner)).collect();
     }
     let (mut facts, mut left, mut copied) = (Vec::with_capacity(names.len()), OFFSETS_MAX, 0);
     for (name, owner) in names {

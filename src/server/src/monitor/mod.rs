@@ -18,6 +18,7 @@ pub use crate::shard::replicas::{LogWarning, LogWarnings, WarningKind};
 pub use crate::shard::replication::{FetcherFacts, ReplicationStats};
 pub use crate::shard::security::authentication::AuthenticationEvent;
 pub use crate::shard::share::stats::{ACKNOWLEDGE_TYPES, DeadLetterCounts, ShareRequests};
+pub use crate::shard::usage::Account;
 pub use crate::shard::{
     ClientSoftware, ControllerFacts, Counted, DecisionFacts, Fetches, ListenerCounts, Produces, RequestKind,
     RequestTimes, ShareFacts,

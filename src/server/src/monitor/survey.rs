@@ -139,6 +139,7 @@ pub async fn ask_all(shard: &Rc<Shard>) -> Vec<CoreFacts> {
 async fn ask_core(shard: Rc<Shard>) -> CoreFacts {
     let ((partitions, replicas), groups) = (partitions(&shard).await, groups::ask(&shard).await);
     let coordinators = super::coordinators::ask(&shard).await;
+    shard.meters.settle(&shard.shared.ledger).await;
     let image = shard.image();
     let counts = &shard.stats;
     let api = |(kind, api): (RequestKind, &crate::shard::ApiStats)| ApiFacts {

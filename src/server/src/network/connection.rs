@@ -8,7 +8,8 @@ use super::start_budget::StartBudget;
 use crate::api::{self, Close, ConnectionInfo, Pace, Reply, ResponseHeader, Started, Timeline};
 use crate::partition::BACKLOGGED_IN_FLIGHT_BYTES;
 use crate::shard::placement::affinity::CoreAffinity;
-use crate::shard::{Shard, ShardIndex};
+use crate::shard::usage::Counts;
+use crate::shard::{RequestKind, Shard, ShardIndex};
 use bytes::Bytes;
 use corelog_base::Instant;
 use corelog_base::logging::REQUEST;
@@ -363,6 +364,12 @@ impl Connection {
             for Answered { header, timeline, request_bytes, response_bytes, .. } in answered.drain(..) {
                 let times = timeline.times(sending, now, throttle);
                 shard.stats.apis.answered(timeline.kind, request_bytes, response_bytes, &times);
+                let counts = Counts { requests: 1, bytes_in: request_bytes as u64, bytes_out: response_bytes as u64 };
+                match self.info.named_meter() {
+                    Some(meter) if timeline.kind == RequestKind::FollowerFetch => meter.count_replication(counts),
+                    Some(meter) => meter.count(counts),
+                    None => {}
+                }
                 if sent.is_ok() && response_bytes > 0 {
                     tracing::debug!(
                         target: REQUEST,

@@ -11,6 +11,7 @@ use crate::shard::Shard;
 use crate::shard::placement::affinity::CoreAffinity;
 use crate::shard::security::authentication::{AuthenticationEvent, FailedAuthentication};
 use crate::shard::security::connection_limits::{Admission, Permit};
+use crate::shard::usage::MeterState;
 use corelog_ring::mailbox::{Receiver, Sender};
 use corelog_ring::net::{Listener, ListenerOptions, Stream};
 use corelog_ring::runtime;
@@ -131,6 +132,7 @@ impl Served {
         }
         let info = ConnectionInfo {
             sasl: sasl.map(|sasl| Box::new(Session::new(sasl.clone()).into())),
+            meter: Some(shard.meters.add(MeterState::new(&shard.shared.ledger, name.clone(), peer, shard.now().mono))),
             ..ConnectionInfo::new(name.clone(), peer, security_protocol, Principal::anonymous())
         };
         shard.stats.connections_taken.set(shard.stats.connections_taken.get() + 1);
@@ -211,7 +213,7 @@ impl Served {
             open.set(open.get() + 1);
             let (listeners, info) = (&shard.stats.listeners, &connection.info);
             listeners.update(&info.listener, |counts| counts.open += 1);
-            info.count_software(&shard);
+            info.count_software(&shard.stats);
             let left = connection.clone().serve(shard.clone(), probation, &connections.start_budget).await;
             open.set(open.get() - 1);
             info.software_count.take();

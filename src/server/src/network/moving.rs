@@ -5,6 +5,7 @@ use crate::api::Traffic;
 use crate::shard::fetch_session::Session;
 use crate::shard::placement::affinity::CoreAffinity;
 use crate::shard::security::connection_limits::Permit;
+use crate::shard::usage::MeterState;
 use crate::shard::{Shard, ShardIndex};
 use corelog_base::Uuid;
 use corelog_config::SecurityProtocol;
@@ -28,6 +29,7 @@ pub struct Moved {
     security_protocol: SecurityProtocol,
     sasl: Option<sasl::Session>,
     session: Option<(i32, Session)>,
+    meter: Option<MeterState>,
 }
 
 /// One core's end: where connections arrive, and the way to all cores.
@@ -68,6 +70,7 @@ impl Moved {
             security_protocol: info.security_protocol,
             sasl: info.sasl.as_ref().map(|own| own.replace_with(|own| sasl::Session::new(own.listener.clone()))),
             session,
+            meter: info.meter.as_ref().and_then(|meter| meter.detach()),
         }
     }
 
@@ -80,6 +83,7 @@ impl Moved {
             software: RefCell::new(self.software),
             sasl: self.sasl.map(|session| Box::new(session.into())),
             traffic: Traffic::arrived(session),
+            meter: self.meter.map(|state| shard.meters.add(state)),
             ..ConnectionInfo::new(self.listener, self.peer, self.security_protocol, self.principal)
         };
         info.throttle.incarnation_id.set(self.incarnation_id);

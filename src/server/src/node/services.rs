@@ -3,6 +3,7 @@
 use super::Failure;
 use super::bind::{self, Held};
 use crate::shard::security::connection_limits::{Bounds, ConnectionLimits};
+use crate::shard::usage::Ledger;
 use crate::shard::{Identity, Job, MoveLimits, SharedServices, Slots, open_files_budget, quota_registry};
 use corelog_base::request_budget::RequestBudget;
 use corelog_base::services::{BUDGET_KEY, ServiceBudget, ServiceHealth, ServiceKind};
@@ -12,6 +13,7 @@ use corelog_config::{Config, ConsoleConfig, LiveSettings, RegistryConfig, Role};
 use corelog_log::directories::dir::LogDir;
 use corelog_log::directories::dirs::LogDirs;
 use corelog_log_dirs::Opened;
+use corelog_ring::clock;
 use corelog_ring::isolation::Isolation;
 use corelog_ring::mailbox::Sender;
 use corelog_ring::process;
@@ -129,6 +131,7 @@ impl Server {
             state_budget: StateBudget::new(memory_limit(&config, state_budget::KEY)),
             service_budget,
             service_health,
+            ledger: Arc::new(Ledger::new(clock::now().wall)),
             moves: MoveLimits::default(),
             remote_logs: Default::default(),
             quotas: quota_registry(&config),

@@ -43,6 +43,7 @@ pub mod share;
 mod slots;
 mod stats;
 mod stop;
+pub mod usage;
 
 pub use calls::{CallFuture, Job, ShardStopped, all_cores, call_all, post_all};
 pub use changes::{CONTROLLER, Circumstances, change_metadata};
@@ -142,6 +143,10 @@ pub(crate) struct Shard {
     pub producer_ids: producer_ids::ProducerIds,
     /// Charges the running request to its `request_percentage` quota.
     pub request_time: security::quotas::RequestTime,
+    /// What the connections of this core have sent and received.
+    pub meters: usage::Meters,
+    /// On the first core: the samples behind the rates of users and topics.
+    usage_sampler: usage::Sampler,
     /// What services of other crates have registered.
     pub local_services: local_services::LocalServices,
     /// Notified when this core has taken a newer image.
@@ -202,6 +207,8 @@ impl Shard {
             streams_topics: coordination::streams_topics::StreamsTopics::default(),
             producer_ids: producer_ids::ProducerIds::default(),
             request_time: security::quotas::RequestTime::default(),
+            meters: usage::Meters::default(),
+            usage_sampler: usage::Sampler::default(),
             local_services: local_services::LocalServices::default(),
             image_taken: Event::default(),
             stop: stop::StopState::default(),

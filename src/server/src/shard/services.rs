@@ -126,6 +126,8 @@ pub struct SharedServices {
     pub service_budget: ServiceBudget,
     /// The services that have failed.
     pub service_health: ServiceHealth,
+    /// Requests and bytes by user and by client id.
+    pub ledger: Arc<super::usage::Ledger>,
     /// Client quotas and their usage.
     pub quotas: QuotaRegistry,
     /// `None` where it is off.

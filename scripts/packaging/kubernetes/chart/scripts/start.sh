@@ -48,5 +48,8 @@ write_properties
 corelog profile add node --replace --bootstrap-server "$(brokers_except none)" --command-config $run/client.properties &>/dev/null
 if [ -d $tls ] || [ -d $users ]; then . $scripts/secrets.sh; fi
 prepare_volume
+if [ -f $token_prefix ] && [[ $'\n'$PROPERTIES != *$'\n'corelog.oauthbearer.username.prefix=* ]]; then
+  echo corelog.oauthbearer.username.prefix=oauth: >>$run/server.properties
+fi
 rm -f $run/waits
 CORELOG_FORMAT=never exec corelog env:

@@ -5,6 +5,8 @@ record_path=/api/v1/namespaces/$POD_NAMESPACE/configmaps/$record
 controllers="$CONTROLLERS in $CONTROLLER_PODS"
 # Where recover.sh works on its copy of a metadata log.
 staged=/var/lib/kafka/data/corelog-recovery
+# Token users get a prefix only in a cluster that began with it. Each volume has a copy, because a node must start without the API server.
+token_prefix=/var/lib/kafka/data/corelog-token-prefix
 
 field() { [[ ! $response =~ \""$1"\":\"?([^\",]*) ]] || echo "${BASH_REMATCH[1]}"; }
 
@@ -34,6 +36,7 @@ read_record() {
     fi
   fi
   for ((n = 0; n < CONTROLLERS; n++)); do nodes+=${has_run:+,\"node-$((first_voter + n))\":\"formatted\"}; done
+  [ -n "$has_run" ] && [ ! -f $token_prefix ] || nodes+=,\"token-prefix\":\"true\"
   cluster_id=${cluster_id:-${volume_id:-${CLUSTER_ID:-$(corelog storage random-uuid)}}}
   api PATCH "$record_path" \
     "{\"metadata\":{\"resourceVersion\":\"$version\"},\"data\":{\"id\":\"$cluster_id\",\"controllers\":\"$controllers\"$nodes}}"
@@ -65,7 +68,7 @@ voter_survives() {
 
 # Returns when the volume is formatted and recorded.
 prepare_volume() {
-  local volume_id recorded
+  local volume_id recorded has_prefix
   rm -rf $staged
   volume_id=$(sed -n 's/^cluster\.id=//p' /var/lib/kafka/data/meta.properties 2>/dev/null) || true
   [ -n "$volume_id" ] || ! compgen -G '/var/lib/kafka/data/*/*.log' >/dev/null ||
@@ -83,7 +86,7 @@ prepare_volume() {
     [ "${volume_id:-$(field id)}" = "$(field id)" ] ||
       echo "The config map $record has the id $(field id), and this volume has $volume_id. Using the volume's."
     [ -z "$volume_id" ] || export CLUSTER_ID=${CLUSTER_ID:-$volume_id}
-    recorded=$(field "node-$node")
+    recorded=$(field "node-$node") has_prefix=$(field token-prefix)
     [ -z "$volume_id" ] || break
     case ${CORELOG_FORMAT:-} in
       never) fail "The volume is empty, and CORELOG_FORMAT is never." ;;
@@ -104,6 +107,7 @@ Start the other nodes, bring the volume back and delete the pod, or give up its 
     export CLUSTER_ID=${CLUSTER_ID:-$(field id)}
     CORELOG_FORMAT=only corelog env:
   fi
+  [ -z "$has_prefix" ] || [ -f $token_prefix ] || { : >$token_prefix; sync $token_prefix "${token_prefix%/*}"; }
   until [ -n "$recorded" ] || api PATCH "$record_path" "{\"data\":{\"node-$node\":\"formatted\"}}"; do
     waits "Cannot write the config map $record. The API server said: $status"
   done

@@ -13,3 +13,4 @@ pub mod share_groups;
 pub mod streams_application_reset;
 pub mod streams_groups;
 mod topology;
+mod undo;

@@ -4,7 +4,7 @@ use super::arguments::{GroupArguments, partitions_of};
 use super::kind::{Failure, Kind};
 use super::offsets_csv;
 use super::planner::{Plan, Planner};
-use super::topology;
+use super::{topology, undo};
 use crate::client::Cluster;
 use crate::commands::Streams;
 use crate::commands::print::json;
@@ -36,6 +36,7 @@ pub fn reset(
         }
         let plan = plan(kind, &id, arguments, cluster, streams).map_err(without_exception)?;
         if arguments.execute && !plan.is_empty() {
+            undo::print_previous(streams, &id, &kind.offsets(cluster, &id)?, &plan)?;
             let set = match kind {
                 Kind::Share => cluster.alter_share_offsets(&id, &plan),
                 Kind::Consumer | Kind::Streams => cluster.commit_for_group(&id, &plan),

@@ -109,6 +109,8 @@ impl Reset<'_, '_> {
         plan.extend(self.plan_intermediates(&plan)?);
         if !plan.is_empty() {
             if !dry_run {
+                let current = Kind::Consumer.offsets(&mut self.cluster, self.id)?;
+                super::undo::print_previous(self.streams, self.id, &current, &plan)?;
                 self.cluster.commit_for_group(self.id, &plan)?;
             }
             writeln!(self.streams.out, "Done.")?;

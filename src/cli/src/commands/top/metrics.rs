@@ -61,9 +61,12 @@ pub struct Change {
 }
 
 impl Change {
-    /// By how much a counter has grown. A new series began at zero.
+    /// By how much a counter has grown. A new series began at zero, unless it was a part of `(others)`.
     pub fn increase(&self, name: &str, labels: &Labels) -> Option<f64> {
-        Some((self.now.get(name, labels)? - self.before.as_ref()?.1.get(name, labels).unwrap_or(0.0)).max(0.0))
+        let (_, before) = self.before.as_ref()?;
+        let had_others = || before.get(name, &Labels::from([("topic".into(), "(others)".into())])).is_some();
+        let earlier = before.get(name, labels).or_else(|| (!had_others()).then_some(0.0))?;
+        Some((self.now.get(name, labels)? - earlier).max(0.0))
     }
 
     /// The same per second.

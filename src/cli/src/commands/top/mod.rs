@@ -5,6 +5,7 @@ mod metrics;
 mod report;
 mod screen;
 mod source;
+mod usage;
 
 use super::{Output, Streams, Style, Tool, ToolError, connect, print, profile};
 use crate::profile::{ADMIN_SERVERS, Properties};
@@ -15,7 +16,9 @@ use corelog_ring::terminal::Terminal;
 use corelog_ring::{clock, plain};
 use diagnosis::Diagnosis;
 use report::Report;
+pub(super) use report::Unit;
 use screen::Layout;
+pub(super) use screen::{fit, number};
 pub use source::Source;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -96,6 +99,9 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
         if let Some(diagnosis) = sources.iter().find_map(Source::diagnosis) {
             report.add_diagnosis(&diagnosis, &previous);
             previous = diagnosis;
+        }
+        if let Some(usage) = sources.iter().find_map(Source::usage) {
+            report.add_usage(usage);
         }
         report
     };

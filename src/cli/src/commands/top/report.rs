@@ -2,6 +2,7 @@
 
 use super::diagnosis::{Diagnosis, Finding};
 use super::metrics::{Change, Labels};
+use super::usage::{Row, Usage};
 use corelog_base::TimestampMs;
 use corelog_protocol::json::Json;
 use std::collections::BTreeMap;
@@ -30,6 +31,8 @@ enum Formula {
     Slope(&'static str),
     Quantile(f64),
     SlowCount,
+    /// Not from the metrics.
+    Given,
 }
 
 pub struct Column {
@@ -64,8 +67,7 @@ const TABLES: &[Definition] = {
         Definition { title: "NODE", key: "nodes", label: None, order: &[], columns: &[
             column("CPU", "cpu_cores", Share, Rate("process_cpu_seconds_total")),
             column("MEMORY", "memory_bytes", Bytes, Gauge("process_resident_memory_bytes")),
-            column("CONNS", "connections", Count, Gauge(CONNECTIONS)),
-            RECORD_RATE, IN_RATE, OUT_RATE,
+            CONNECTION_COUNT, RECORD_RATE, IN_RATE, OUT_RATE,
         ] },
         Definition { title: "TOPIC", key: "topics", label: Some("topic"), order: &[2, 3, 0], columns: &[
             column("SIZE", "size_bytes", Bytes, Gauge("corelog_topic_log_size_bytes")),
@@ -90,6 +92,20 @@ const TABLES: &[Definition] = {
 /// The nodes that are not scraped. It has a key of its own, because scripts add up the rows of `nodes`.
 const OTHER_NODES: &Definition =
     &Definition { title: "OTHER NODE", key: "nodes_elsewhere", columns: TABLES[0].columns, label: None, order: &[] };
+
+const CONNECTION_COUNT: Column = column("CONNS", "connections", Unit::Count, Formula::Gauge(CONNECTIONS));
+const SENDER_COLUMNS: &[Column] =
+    &[CONNECTION_COUNT, column("REQS/s", "requests_per_second", Unit::Count, Formula::Given), IN_RATE, OUT_RATE];
+/// These come from `/usage`, so they cover all brokers, whichever are scraped.
+const USERS: &Definition =
+    &Definition { title: "USER", key: "users", columns: SENDER_COLUMNS, label: None, order: &[] };
+const CLIENTS: &Definition = &Definition { title: "CLIENT", key: "clients", ..*USERS };
+const ALL_TOPICS: &Definition = &Definition {
+    title: "TOPIC, ALL BROKERS",
+    key: "topics_of_cluster",
+    columns: &[column("SIZE", "size_bytes", Unit::Bytes, Formula::Given), IN_RATE, OUT_RATE],
+    ..*USERS
+};
 
 pub struct Table {
     pub definition: &'static Definition,
@@ -132,6 +148,25 @@ impl Report {
         self.findings.clone_from(&diagnosis.findings);
     }
 
+    /// Adds the users and the clients, and all topics if some node was not scraped.
+    pub fn add_usage(&mut self, usage: Usage) {
+        let sender = |name: &str, it: &Row| {
+            (name.to_owned(), [it.connections, it.request_rate, it.in_rate, it.out_rate].map(Some).into())
+        };
+        if self.tables.iter().any(|table| table.definition.key == OTHER_NODES.key) {
+            let rows = usage
+                .topic
+                .into_iter()
+                .filter_map(|it| Some((it.topic?, [it.disk_bytes, it.in_rate, it.out_rate].map(Some).into())));
+            self.tables.push(Table { definition: ALL_TOPICS, rows: rows.collect() });
+        }
+        self.tables.push(Table { definition: USERS, rows: usage.user.iter().map(|it| sender(&it.user, it)).collect() });
+        self.tables.push(Table {
+            definition: CLIENTS,
+            rows: usage.client.iter().map(|it| sender(&it.client_id, it)).collect(),
+        });
+    }
+
     pub fn json(&self) -> Json {
         let number = |value: f64| if value.fract() == 0.0 { Json::Int(value as i64) } else { Json::Float(value) };
         let mut fields = vec![("timestamp", Json::Int(self.time.0))];
@@ -158,6 +193,7 @@ fn table(definition: &'static Definition, nodes: &[Change], slow_ms: u32) -> Tab
             Formula::Rate(name) => samples(nodes, name, label, Change::rate),
             Formula::Slope(name) => samples(nodes, name, label, Change::slope),
             Formula::Quantile(share) => latencies(nodes).map(|(api, counts)| (api, quantile(&counts, share))).collect(),
+            Formula::Given => Vec::new(),
             Formula::SlowCount => {
                 let prompt = latencies(nodes).filter(|(api, _)| !WAITING_REQUESTS.contains(api));
                 prompt.map(|(api, counts)| (api, slower_than(&counts, slow_ms))).collect()

@@ -7,7 +7,7 @@ const TEXT_WIDTH: usize = 100;
 /// On a wider terminal the numbers would be too far from their names.
 const FRAME_WIDTH_MAX: usize = 120;
 const FINDINGS_SHOWN_MAX: usize = 4;
-const KEYS: &str = "q quit   space pause   n nodes   t topics   r requests   g groups   a all";
+const KEYS: &str = "q quit   space pause   n nodes   t topics   r requests   g groups   u users   c clients   a all";
 
 /// What the user has chosen by keys.
 #[derive(Default)]
@@ -21,7 +21,7 @@ impl Layout {
     pub fn press(&mut self, key: u8) {
         match key {
             b' ' => self.is_paused = !self.is_paused,
-            b'n' | b't' | b'r' | b'g' => self.only = Some(key.into()),
+            b'n' | b't' | b'r' | b'g' | b'u' | b'c' => self.only = Some(key.into()),
             b'a' => self.only = None,
             _ => {}
         }
@@ -82,13 +82,13 @@ fn lines(table: &Table, rows: usize, width: usize) -> Vec<String> {
 }
 
 /// Escapes what a terminal would act on, since clients choose the names, and cuts to `width`.
-fn fit(text: &str, width: usize) -> String {
+pub fn fit(text: &str, width: usize) -> String {
     let escape = |c: char| if c.is_ascii_graphic() { c.to_string() } else { c.escape_debug().to_string() };
     let text: String = text.chars().map(escape).collect();
     if text.chars().count() <= width { text } else { text.chars().take(width.saturating_sub(1)).chain(['~']).collect() }
 }
 
-fn number(value: f64, unit: Unit) -> String {
+pub fn number(value: f64, unit: Unit) -> String {
     let (mut value, suffixes): (f64, &[&str]) = match unit {
         Unit::Count if value.abs() < 1e5 => (value, &[""]),
         Unit::Count => (value, &["", "k", "M", "G", "T", "P", "E"]),

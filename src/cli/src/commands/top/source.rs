@@ -2,6 +2,7 @@
 
 use super::diagnosis::Diagnosis;
 use super::metrics::{Change, Metrics};
+use super::usage::Usage;
 use crate::control::LOCAL_TOKEN;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use corelog_base::Instant;
@@ -9,6 +10,7 @@ use corelog_config::{AdminAccess, Config, LOCAL_TOKEN_HEADER, SecuritySettings};
 use corelog_ring::clock;
 use corelog_ring::process::control;
 use corelog_security::http;
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -88,8 +90,17 @@ impl Source {
 
     /// `None` from a node that is starting, or of an older release.
     pub fn diagnosis(&self) -> Option<Diagnosis> {
+        self.json("diagnosis")
+    }
+
+    /// Also `None` from a controller, and where names are hidden.
+    pub fn usage(&self) -> Option<Usage> {
+        self.json("usage")
+    }
+
+    fn json<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
         self.previous.as_ref()?;
-        let text = self.get(&format!("{}/diagnosis", self.url.trim_end_matches("/metrics"))).and_then(read).ok()?;
+        let text = self.get(&format!("{}/{path}", self.url.trim_end_matches("/metrics"))).and_then(read).ok()?;
         serde_json::from_str(&text).ok()
     }
 

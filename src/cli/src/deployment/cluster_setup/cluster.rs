@@ -58,6 +58,8 @@ pub struct Cluster {
     pub has_short_timeouts: bool,
     /// False for a cluster without secrets in its properties, and for those of earlier releases, which have them inline.
     pub has_secrets_file: bool,
+    /// False for clusters of earlier releases, whose token users keep their names.
+    pub has_token_prefix: bool,
     /// The highest id of a removed node. No id is given out twice.
     removed_id_max: i32,
     config_dir: String,
@@ -93,6 +95,7 @@ impl Cluster {
             metrics_token: given.remote_metrics.then_some(metrics_token),
             is_in_place,
             has_short_timeouts: true,
+            has_token_prefix: true,
             has_secrets_file: given.remote_metrics
                 || given.overrides.iter().any(|(key, value)| secrets::is_secret(key, value)),
             removed_id_max: 0,
@@ -232,6 +235,7 @@ impl Cluster {
         }
         text.set("in.place", self.is_in_place);
         text.set("short.timeouts", self.has_short_timeouts);
+        text.set("token.prefix", self.has_token_prefix);
         text.set("removed.id.max", self.removed_id_max);
         text.set("config.dir", &self.config_dir);
         text.set("log.dirs", &self.log_dirs);
@@ -283,6 +287,7 @@ impl Cluster {
             is_in_place: flag("in.place")?,
             has_short_timeouts: saved.contains_key("short.timeouts") && flag("short.timeouts")?,
             has_secrets_file,
+            has_token_prefix: saved.contains_key("token.prefix") && flag("token.prefix")?,
             removed_id_max: get("removed.id.max").unwrap_or("0").parse().map_err(|_| invalid("removed.id.max"))?,
             config_dir: saved.get("config.dir").ok_or_else(|| invalid("config.dir"))?.clone(),
             log_dirs: saved.get("log.dirs").ok_or_else(|| invalid("log.dirs"))?.clone(),

@@ -14,6 +14,7 @@ use corelog_config::failover::SHORT_TIMEOUTS;
 use corelog_config::{Given, LiveSettings, Outside, STANDARD_AUTHORIZER};
 use corelog_security::jaas::{JavaOptions, SCRAM_MODULE};
 use corelog_security::risky_settings;
+use corelog_security::sasl::TOKEN_PREFIX_KEY;
 use std::collections::BTreeMap;
 
 /// Keys that differ between nodes, or on which the printed steps depend.
@@ -160,6 +161,10 @@ fn add_security(text: &mut PropertiesText, cluster: &Cluster, node: &Node) {
         text.set("listener.name.client.sasl.enabled.mechanisms", MECHANISM.name());
         let key = format!("listener.name.client.{}.sasl.jaas.config", MECHANISM.name().to_ascii_lowercase());
         text.set(&key, format!("{SCRAM_MODULE} required;"));
+        if cluster.has_token_prefix {
+            text.comment("If you add OAUTHBEARER, no token can name one of these users or a node.");
+            text.set(TOKEN_PREFIX_KEY, "oauth:");
+        }
         if cluster.has_supplied_certificates {
             text.set("listener.name.client.ssl.keystore.location", format!("{dir}/{CLIENT_LISTENER_STORE}"));
         }

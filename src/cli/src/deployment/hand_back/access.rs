@@ -4,9 +4,10 @@ use super::node::Node;
 use corelog_config::table::Table;
 use corelog_config::{Config, ListenerConfig, Role, SecuritySettings};
 use corelog_metadata::ResourceType;
-use corelog_metadata::image::acls::{Acl, Host, Permission, subnet_of};
+use corelog_metadata::image::acls::{Acl, GROUP_PREFIX, Host, Permission, subnet_of};
 use corelog_security::jaas::JavaOptions;
 use corelog_security::risky_settings::{self, RiskySetting};
+use corelog_security::sasl::TOKEN_PREFIX_KEY;
 use std::net::SocketAddr;
 
 pub fn unenforced_acls(node: &Node<'_>) -> Vec<String> {
@@ -83,6 +84,29 @@ pub fn risky_logins(node: &Node<'_>) -> Vec<String> {
     };
     let found = risky_settings::find(config, &node.live_settings(config), &JavaOptions::from_environment());
     found.into_iter().filter(is_kafkas).map(|setting| format!("Kafka would admit strangers at the {setting}")).collect()
+}
+
+pub fn has_group_acls(node: &Node<'_>) -> bool {
+    node.image.acls().iter().any(|(_, acl)| acl.principal.starts_with(GROUP_PREFIX))
+}
+
+/// Without the prefix, a token's subject can name an administrator or a node.
+pub fn token_prefixes(node: &Node<'_>) -> Vec<String> {
+    let Ok(config) = &node.subject.config else { return Vec::new() };
+    let live = node.live_settings(config);
+    let has_prefix = |listener: &&ListenerConfig| {
+        let settings = SecuritySettings::of_live_listener(&live, &listener.name);
+        listener.protocol.uses_sasl()
+            && settings.list("sasl.enabled.mechanisms").iter().any(|it| it == "OAUTHBEARER")
+            && settings.of_mechanism("OAUTHBEARER").text(TOKEN_PREFIX_KEY).is_some()
+    };
+    let describe = |listener| {
+        format!(
+            "Kafka ignores {TOKEN_PREFIX_KEY}, so a token on {listener} could name any user. Turn OAUTHBEARER off there, or \
+             rename the token users in the ACLs and remove the key."
+        )
+    };
+    listeners(config).filter(has_prefix).map(describe).collect()
 }
 
 pub fn uses_tls(node: &Node<'_>) -> bool {

@@ -112,6 +112,28 @@ pub const FEATURES: &[Feature] = &[
         ..NOTHING
     },
     Feature {
+        keys: &["corelog.topic.policy"],
+        lacks: "Kafka keeps the topic policy, but creates and changes any topic while it is the active controller.",
+        ..NOTHING
+    },
+    Feature {
+        keys: &["corelog.protected.topics"],
+        lacks: "Kafka keeps the list of protected topics, but deletes them and their records on request.",
+        ..NOTHING
+    },
+    Feature {
+        keys: &["corelog.oauthbearer.groups.claim", "corelog.oauthbearer.groups.claim.delimiter"],
+        is_used: access::has_group_acls,
+        lacks: "Kafka keeps the ACLs of groups, but denies what only a group allows.",
+        ..NOTHING
+    },
+    Feature {
+        keys: &["corelog.oauthbearer.username.prefix"],
+        lacks: "Kafka names the user of a token without a prefix.",
+        obstacles: access::token_prefixes,
+        ..NOTHING
+    },
+    Feature {
         is_used: access::has_ignored_allow,
         lacks: "Kafka before 4.4.1 compares the host of an ACL as text, so an ALLOW in another spelling than Java's admits nobody.",
         obstacles: access::ignored_denies,

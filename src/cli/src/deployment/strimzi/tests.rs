@@ -160,7 +160,7 @@ fn every_obstacle_is_named_at_once() {
         },
     }));
     cluster["spec"]["cruiseControl"] = json!({});
-    let template = json!({"kafkaContainer": {"env": [{"name": "OAUTH_GROUPS_CLAIM", "value": "g"}]}});
+    let template = json!({"kafkaContainer": {"env": [{"name": "OAUTH_GROUPS_CLAIM", "value": "$..g"}]}});
     let pool = json!({"kind": "KafkaNodePool", "metadata": {"labels": {"strimzi.io/cluster": "c"}}, "spec": {"template": template}});
     let expected = "oauth.custom.claim.check oauth.enable.metrics oauth.groups.claim a.KeycloakAuthorizer quotas.type \
         jmxOptions 9.9-IV0 storage.manager.class create.topic.policy a.Reporter a.Vault TLSv1.1 spec.cruiseControl";

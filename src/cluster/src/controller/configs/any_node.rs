@@ -21,9 +21,11 @@ pub fn alter_configs_in_quorum(
     request: QuorumRequest<'_>,
 ) -> Decision<Vec<Result<(), Refusal>>> {
     let defaults = super::SharedDefaults::new();
-    alter_each(image, alterations, validate_only, |alteration| match ResourceType::of(alteration.resource_type) {
-        Some(ResourceType::Broker) => alter_node(image, alteration, request),
-        _ => alter(image, alteration, context, &defaults),
+    alter_each(image, alterations, validate_only, context, |alteration| {
+        match ResourceType::of(alteration.resource_type) {
+            Some(ResourceType::Broker) => alter_node(image, alteration, request),
+            _ => alter(image, alteration, context, &defaults),
+        }
     })
 }
 

@@ -1,6 +1,7 @@
 //! AlterConfigs and IncrementalAlterConfigs (`ConfigAdminManager`, `ConfigurationControlManager`; KIP-226, 339).
 
 pub mod any_node;
+mod topic_rules;
 
 use super::{Decision, MIN_ISR, RECORDS_PER_REQUEST_MAX, Refusal};
 use corelog_base::topic::validate_topic_name;
@@ -10,6 +11,7 @@ use corelog_config::dynamic::check_change;
 use corelog_config::replica_defaults::{self, MIN_ISR_KEY};
 use corelog_config::table::{KeyDef, Table};
 use corelog_config::topic::TopicDefaults;
+use corelog_config::topic_rules::{POLICY_KEY, PROTECTED_KEY};
 use corelog_config::{Config, ConfigType, LiveSettings, group, topic};
 use corelog_metadata::features::{ELR_VERSION, METADATA_VERSION_CORDONING};
 use corelog_metadata::inactive_keys::InactiveKey;
@@ -20,6 +22,7 @@ use corelog_protocol::messages::{ClearElrRecord, ConfigRecord};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::HashSet;
+use topic_rules::RuleCheck;
 
 const CORDONED_DIRS: &str = "cordoned.log.dirs";
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -73,22 +76,23 @@ pub fn alter_configs(
     context: AlterContext<'_>,
 ) -> Decision<Vec<Result<(), Refusal>>> {
     let defaults = SharedDefaults::new();
-    alter_each(image, alterations, validate_only, |alteration| alter(image, alteration, context, &defaults))
+    alter_each(image, alterations, validate_only, context, |alteration| alter(image, alteration, context, &defaults))
 }
 
 fn alter_each(
     image: &MetadataImage,
     alterations: &[Alteration],
     validate_only: bool,
+    context: AlterContext<'_>,
     alter: impl Fn(&Alteration) -> Result<Vec<MetadataRecord>, Refusal>,
 ) -> Decision<Vec<Result<(), Refusal>>> {
-    let twice = repeated(alterations);
+    let (twice, mut rules) = (repeated(alterations), RuleCheck::new(image, context));
     let mut records = Vec::new();
     let mut response = Vec::with_capacity(alterations.len());
     for alteration in alterations {
         let altered = match twice.contains(&resource(alteration)) {
             true => Err(invalid_request(REPEATED)),
-            false => alter(alteration),
+            false => alter(alteration).and_then(|records| rules.admit(alteration).map(|()| records)),
         };
         response.push(altered.map(|mut new| records.append(&mut new)));
     }
@@ -145,7 +149,8 @@ pub fn check_before_forwarding(
             alter(image, alteration, context, &SharedDefaults::new()).map(drop)
         }
     };
-    alterations.iter().map(check).collect()
+    let mut rules = RuleCheck::new(image, context).without_policy();
+    alterations.iter().map(|alteration| check(alteration).and_then(|()| rules.admit(alteration))).collect()
 }
 
 fn repeated(alterations: &[Alteration]) -> HashSet<(i8, &str)> {
@@ -433,8 +438,12 @@ fn changed(
     not_a_list: impl Fn(&KeyChange, Option<&KeyDef>) -> String,
 ) -> Result<ConfigMap, String> {
     let mut new = if alteration.replaces_all { ConfigMap::new() } else { old.clone() };
-    // A tool that does not know these keys must not end a recovery's hold, or let a copy write to the store.
-    new.extend([HOLD_KEY, READ_ONLY_KEY].into_iter().filter_map(|key| Some((key.to_owned(), old.get(key)?.clone()))));
+    // A tool that does not know these keys must not end a recovery's hold, let a copy write to the store, or lift a rule.
+    new.extend(
+        [HOLD_KEY, READ_ONLY_KEY, POLICY_KEY, PROTECTED_KEY]
+            .into_iter()
+            .filter_map(|key| Some((key.to_owned(), old.get(key)?.clone()))),
+    );
     new.extend(old.iter().filter(|(key, _)| replica_defaults::is_key(key)).map(|(key, it)| (key.clone(), it.clone())));
     for change in &alteration.changes {
         let (key, value) = (&*change.key, change.value.as_deref().unwrap_or_default());

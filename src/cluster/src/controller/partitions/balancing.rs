@@ -71,7 +71,7 @@ fn reassign(draft: &mut Draft, own: &Move, replicas: Option<&[i32]>) -> bool {
     let Move { reason, partition, from, to } = own;
     let wanted =
         ReassignablePartition { partition_index: partition.partition, replicas: replicas.map(<[i32]>::to_vec) };
-    let outcome = alter(draft, &partition.topic, &wanted, false);
+    let outcome = alter(draft, &partition.topic, &wanted, None);
     let (verb, reason) = (if replicas.is_some() { "start" } else { "cancel" }, reason.name());
     match &outcome {
         Ok(()) => tracing::info!(reason, "the balancer {verb}s the move of {partition} from broker {from} to {to}"),

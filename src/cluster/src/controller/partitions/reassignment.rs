@@ -7,7 +7,8 @@ use crate::controller::draft::Draft;
 use crate::controller::topics::placement::check_manual_assignment;
 use crate::controller::{Decision, LocalNode, Mode, RECORDS_PER_REQUEST_MAX, Refusal};
 use corelog_base::{BrokerId, ErrorCode, TopicIdPartition};
-use corelog_metadata::{MetadataImage, PartitionRegistration};
+use corelog_config::topic_rules::{Policy, TopicShape};
+use corelog_metadata::{MetadataImage, PartitionRegistration, ResourceType};
 use corelog_protocol::messages::alter_partition_reassignments_request::*;
 use corelog_protocol::messages::alter_partition_reassignments_response::*;
 
@@ -19,10 +20,11 @@ pub fn alter_partition_reassignments(
 ) -> Decision<AlterPartitionReassignmentsResponse> {
     let allow_replication_factor_change = request.allow_replication_factor_change;
     let mut draft = Draft::new(image, node);
+    let resizing = allow_replication_factor_change.then(|| Policy::of(&image.config(ResourceType::Broker, "")));
     let mut responses = Vec::new();
     for topic in &request.topics {
         let results = topic.partitions.iter().map(|wanted| {
-            let refusal = alter(&mut draft, &topic.name, wanted, allow_replication_factor_change).err();
+            let refusal = alter(&mut draft, &topic.name, wanted, resizing.as_ref()).err();
             ReassignablePartitionResponse {
                 partition_index: wanted.partition_index,
                 error_code: refusal.as_ref().map_or(ErrorCode::None, |refusal| refusal.code).code(),
@@ -43,11 +45,12 @@ fn invalid(text: impl ToString) -> Refusal {
     Refusal::new(ErrorCode::InvalidReplicaAssignment, text)
 }
 
+/// The replication factor can change only with `resizing`, within its bounds.
 pub(super) fn alter(
     draft: &mut Draft,
     name: &str,
     wanted: &ReassignablePartition,
-    may_resize: bool,
+    resizing: Option<&Policy>,
 ) -> Result<(), Refusal> {
     let index = wanted.partition_index;
     let unknown = |what| Refusal::new(ErrorCode::UnknownTopicOrPartition, format!("Unable to find {what}."));
@@ -66,9 +69,11 @@ pub(super) fn alter(
         return if replicas == current.replicas { Ok(()) } else { Err(invalid(text)) };
     }
     let factor = without(&current.replicas, &current.removing_replicas).len();
-    if !may_resize && factor != replicas.len() {
+    if factor != replicas.len() {
         let text = format!("The replication factor is changed from {factor} to {}", replicas.len());
-        return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, text));
+        let policy = resizing.ok_or(Refusal::new(ErrorCode::InvalidReplicationFactor, text))?;
+        let shape = |count| TopicShape { replicas: Some(count), ..TopicShape::default() };
+        policy.check_change(name, shape(factor), shape(replicas.len())).map_err(Refusal::by_policy)?;
     }
     start(draft, id, &current, &replicas);
     Ok(())

@@ -3,7 +3,7 @@
 use crate::controller::{Decision, RECORDS_PER_REQUEST_MAX, Refusal};
 use corelog_base::{ErrorCode, Uuid};
 use corelog_metadata::features::METADATA_VERSION_CIDR_ACLS;
-use corelog_metadata::image::acls::{WILDCARD, subnet_of};
+use corelog_metadata::image::acls::{GROUP_PREFIX, WILDCARD, subnet_of};
 use corelog_protocol::messages::RemoveAccessControlEntryRecord;
 use corelog_security::acl::{
     ANY, Acl, AclFilter, AclsImage, CLUSTER_NAME, MATCH, Operation, PatternType, Permission, ResourceType,
@@ -105,6 +105,8 @@ fn validate_denial(acl: &Acl) -> Result<(), Refusal> {
         || subnet_of(host).is_some_and(|it| it.prefix_len() < it.max_prefix_len() || !it.addr().is_unspecified());
     if acl.permission != Permission::Deny.code() {
         Ok(())
+    } else if principal.starts_with(GROUP_PREFIX) {
+        Err(invalid(format!("A DENY for '{principal:.1000}' would match no client: groups only grant. Deny User:NAME")))
     } else if !principal.starts_with("User:") {
         Err(invalid(format!("A DENY for '{principal:.1000}' would match no client: write the principal as User:NAME")))
     } else if host != WILDCARD && !has_clients() {

@@ -3,7 +3,8 @@
 use super::placement::{Placer, Unresponsive};
 use crate::controller::{Decision, Mode, RECORDS_PER_REQUEST_MAX, Refusal};
 use corelog_base::ErrorCode;
-use corelog_metadata::{MetadataImage, MetadataRecord, PartitionRegistration, recovery};
+use corelog_config::topic_rules::{Policy, TopicShape};
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionRegistration, ResourceType, recovery};
 use corelog_protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use corelog_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use corelog_security::quota::MutationQuota;
@@ -23,11 +24,12 @@ pub fn create_partitions(
         request.topics.iter().map(|topic| &*topic.name).filter(|name| !seen.insert(*name)).collect();
     let (mut records, mut results) = (Vec::new(), Vec::new());
     let mut placer = Placer::new(image, seed, mode, unresponsive);
+    let policy = Policy::of(&image.config(ResourceType::Broker, ""));
     for name in &twice {
         results.push(result(name, Some(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))));
     }
     for topic in request.topics.iter().filter(|topic| !twice.contains(&*topic.name)) {
-        let added = add(image, topic, &mut placer, RECORDS_PER_REQUEST_MAX - records.len(), quota);
+        let added = add(image, topic, &policy, &mut placer, RECORDS_PER_REQUEST_MAX - records.len(), quota);
         let refusal = added.map(|mut new| records.append(&mut new)).err();
         results.push(result(&topic.name, refusal));
     }
@@ -49,6 +51,7 @@ fn result(name: &str, refusal: Option<Refusal>) -> CreatePartitionsTopicResult {
 fn add(
     image: &MetadataImage,
     request: &CreatePartitionsTopic,
+    policy: &Policy,
     placer: &mut Placer<'_>,
     records_left: usize,
     quota: &MutationQuota,
@@ -69,6 +72,8 @@ fn add(
     if additional as usize > RECORDS_PER_REQUEST_MAX {
         return Err(Refusal::too_many_records());
     }
+    let shape = |count: i32| TopicShape { partitions: Some(count as usize), ..TopicShape::default() };
+    policy.check_change(&topic.name, shape(present), shape(request.count)).map_err(Refusal::by_policy)?;
     let first = topic.partitions.values().next();
     let factor = first.map_or(1, |first| first.replicas.len().saturating_sub(first.removing_replicas.len()));
     // The history that a recovery has lost may have had these partitions, in the first epochs.

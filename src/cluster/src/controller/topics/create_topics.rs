@@ -6,8 +6,9 @@ use crate::controller::{Decision, Mode, RECORDS_PER_REQUEST_MAX, Refusal};
 use corelog_base::topic::{CLUSTER_METADATA_TOPIC, validate_topic_name};
 use corelog_base::{ErrorCode, Uuid};
 use corelog_config::describe::describe_replicated_topic;
+use corelog_config::topic_rules::{Policy, TopicShape, TopicValues};
 use corelog_config::{ConfigEntry, TopicDefaults, TopicPolicy};
-use corelog_metadata::{MetadataImage, MetadataRecord, PartitionRegistration};
+use corelog_metadata::{MetadataImage, MetadataRecord, PartitionRegistration, ResourceType};
 use corelog_protocol::messages::TopicRecord;
 use corelog_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use corelog_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -37,7 +38,7 @@ pub fn create_topics(
     context: TopicContext<'_>,
     random: &mut dyn FnMut() -> [u8; 16],
 ) -> Decision<Vec<CreatableTopicResult>> {
-    let twice = named_twice(request);
+    let (twice, policy) = (named_twice(request), Policy::of(&image.config(ResourceType::Broker, "")));
     let (mut records, mut results) = (Vec::new(), Vec::new());
     let seed = u64::from_be_bytes(random().first_chunk().copied().unwrap_or_default());
     let mut placer = Placer::new(image, seed, context.mode, context.unresponsive);
@@ -48,7 +49,7 @@ pub fn create_topics(
             true => {
                 Err(Refusal::new(ErrorCode::PolicyViolation, "Excessively large number of partitions per request."))
             }
-            false => create_topic(image, topic, context, &mut placer, random),
+            false => create_topic(image, topic, context, &policy, &mut placer, random),
         };
         results.push(match created {
             Ok((mut new, result)) => {
@@ -105,6 +106,7 @@ fn create_topic(
     image: &MetadataImage,
     topic: &CreatableTopic,
     context: TopicContext<'_>,
+    policy: &Policy,
     placer: &mut Placer<'_>,
     random: &mut dyn FnMut() -> [u8; 16],
 ) -> Result<(Vec<MetadataRecord>, CreatableTopicResult), Refusal> {
@@ -112,6 +114,13 @@ fn create_topic(
     let configs = config_records(&topic.name, &topic.configs, context.defaults)?;
     let partitions =
         if topic.assignments.is_empty() { place(topic, context, placer)? } else { place_manually(topic, placer)? };
+    let overrides = &overrides(&topic.configs).into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+    let shape = TopicShape {
+        replicas: partitions.first().map(|first| first.replicas.len()),
+        partitions: Some(partitions.len()),
+        values: Some(TopicValues { overrides, defaults: context.defaults }),
+    };
+    policy.check_new(&topic.name, shape).map_err(Refusal::by_policy)?;
     super::charge(context.quota, partitions.len())?;
     let topic_id = new_topic_id(image, random);
     let mut records = vec![TopicRecord { name: topic.name.clone(), topic_id }.into()];

@@ -28,6 +28,7 @@ const MODULES: &[&str] = &[
     include_str!("assets/group_changes.js"),
     include_str!("assets/groups.js"),
     include_str!("assets/mqtt.js"),
+    include_str!("assets/usage.js"),
     include_str!("assets/app.js"),
 ];
 

@@ -13,7 +13,7 @@ use corelog_protocol::{ApiKey, Request};
 use corelog_ring::runtime;
 use corelog_security::Principal;
 use corelog_security::acl::{CLUSTER_NAME, Operation, ResourceType};
-use corelog_server::local::{Change, ChangeError, Client, LocalNode, Permissions, Service};
+use corelog_server::local::{Change, ChangeError, Client, LocalNode, Permissions, PreviousOffsets, Service};
 use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -148,8 +148,18 @@ impl<'a> Caller<'a> {
 
     /// Has `broker` make a change, if the user's ACLs allow all of it.
     pub async fn change<R: Change>(&self, broker: BrokerId, request: &R) -> Result<R::Response> {
+        self.replace_offsets(broker, request, PreviousOffsets::new()).await
+    }
+
+    /// As [`Self::change`]. The audit log gets the `previous` offsets too.
+    pub async fn replace_offsets<R: Change>(
+        &self,
+        broker: BrokerId,
+        request: &R,
+        previous: PreviousOffsets,
+    ) -> Result<R::Response> {
         let timeout = Duration::from_millis(CHANGE_TIMEOUT_MS as u64) + BROKER_TIMEOUT;
-        self.client.send_change(broker, request, timeout).await.map_err(|error| match error {
+        self.client.send_change(broker, request, previous, timeout).await.map_err(|error| match error {
             ChangeError::Denied(operation, resource, name) => self.denial(operation, resource, &name),
             ChangeError::Remote(why) => Error::unavailable(format!(
                 "Broker {} did not respond, and may or may not have made the change: {why}",

@@ -26,6 +26,7 @@ use bytes::Bytes;
 use caller::Caller;
 use corelog_base::local::Lock;
 use corelog_base::services::ServiceKind;
+use corelog_cluster::usage::{UsageKind, UsageQuery};
 use corelog_config::{ConsoleConfig, RegistryConfig};
 use corelog_ring::isolation::Isolation;
 use corelog_ring::runtime;
@@ -147,6 +148,12 @@ impl Console {
     pub async fn diagnosis(&self) -> Value {
         let _turn = self.diagnosing.lock().await;
         diagnosis::diagnose_for_command(&Caller::of_node(self)).await
+    }
+
+    /// The busiest users, client ids and topics of the cluster, with the node's own rights.
+    pub async fn usage(&self) -> Value {
+        let kinds = [UsageKind::User, UsageKind::Client, UsageKind::Topic];
+        views::usage::of_cluster(&Caller::of_node(self), &kinds, UsageQuery::default()).await
     }
 
     pub fn is_enabled(&self) -> bool {

@@ -3,7 +3,7 @@
 //! kafka_exporter has each series once in a cluster, and dashboards add them up. So each has one reporter here: the leader of the
 //! partition, or of the topic's first partition, and otherwise the unfenced broker with the lowest id.
 
-use super::topics::{OTHERS, PARTITIONS_MAX, TOPICS_MAX, write_summable};
+use super::topics::{OTHERS, PARTITIONS_MAX, TopicOrder, write_summable};
 use super::{FamilyOf, Snapshot};
 use crate::admin::text::{Kind, Text};
 use corelog_base::{BrokerId, host_port};
@@ -13,14 +13,14 @@ use corelog_metadata::{MetadataImage, PartitionRegistration};
 /// Topic, index and state.
 type Partition<'a> = (&'a str, i32, &'a PartitionRegistration);
 
-pub fn write(snapshot: &Snapshot, out: &mut Text) {
+pub fn write(snapshot: &Snapshot, order: &TopicOrder, out: &mut Text) {
     let (image, node) = (&snapshot.image, snapshot.node);
     let is_first = snapshot.role == Role::Standalone || image.live_brokers().map(|it| it.id).min() == Some(node);
     let reports = |it: &PartitionRegistration| it.leader == node || (it.leader == BrokerId::NONE && is_first);
     brokers(snapshot, is_first, out);
-    topics(image, reports, out);
+    topics(image, reports, order, out);
     let all = image.topics().flat_map(|topic| topic.partitions.iter().map(|(index, it)| (&*topic.name, *index, &**it)));
-    partitions(&all.filter(|(_, _, it)| reports(it)).collect::<Vec<_>>(), out);
+    partitions(&all.filter(|(_, _, it)| reports(it)).collect::<Vec<_>>(), order, out);
 }
 
 fn brokers(snapshot: &Snapshot, is_first: bool, out: &mut Text) {
@@ -37,14 +37,14 @@ fn brokers(snapshot: &Snapshot, is_first: bool, out: &mut Text) {
     }
 }
 
-fn topics(image: &MetadataImage, reports: impl Fn(&PartitionRegistration) -> bool, out: &mut Text) {
-    let mut reported = image.topics().filter(|topic| topic.partitions.values().next().is_some_and(|it| reports(it)));
-    let sums_others = out.follows_jmx();
+fn topics(image: &MetadataImage, reports: impl Fn(&PartitionRegistration) -> bool, order: &TopicOrder, out: &mut Text) {
+    let reported = image.topics().filter(|topic| topic.partitions.values().next().is_some_and(|it| reports(it)));
+    let ((shown, others), sums_others) = (order.split(reported, |topic| &topic.name), out.follows_jmx());
     let mut family = out.family("kafka_topic_partitions", Kind::Gauge, "Partitions of the topic, from one broker.");
-    for topic in reported.by_ref().take(TOPICS_MAX) {
+    for topic in shown {
         family.sample(&[("topic", &topic.name)], topic.partitions.len());
     }
-    let others: usize = reported.map(|topic| topic.partitions.len()).sum();
+    let others: usize = others.iter().map(|topic| topic.partitions.len()).sum();
     if others > 0 && sums_others {
         family.sample(&[("topic", &OTHERS)], others);
     }
@@ -55,10 +55,9 @@ fn is_under_replicated(partition: &PartitionRegistration) -> bool {
 }
 
 /// Those with series of their own, and the others. Beyond the first topics, alerts need the partitions that have a problem.
-fn select<'a>(reported: &[Partition<'a>]) -> (Vec<Partition<'a>>, Vec<Partition<'a>>) {
-    let first_left_out = reported.get(PARTITIONS_MAX).map(|(topic, _, _)| *topic);
-    let whole_topics = reported.iter().take_while(|(topic, _, _)| Some(*topic) != first_left_out).count();
-    let (mut shown, mut left_out) = (reported[..whole_topics].to_vec(), reported[whole_topics..].to_vec());
+fn select<'a>(reported: &[Partition<'a>], order: &TopicOrder) -> (Vec<Partition<'a>>, Vec<Partition<'a>>) {
+    let (mut shown, mut left_out) = order.split_partitions(reported, |partition| partition.0);
+    let whole_topics = shown.len();
     let problems: [fn(&PartitionRegistration) -> bool; 2] = [is_under_replicated, |it| !it.has_preferred_leader()];
     for has_problem in problems {
         left_out.retain(|partition| {
@@ -70,8 +69,8 @@ fn select<'a>(reported: &[Partition<'a>]) -> (Vec<Partition<'a>>, Vec<Partition<
     (shown, left_out)
 }
 
-fn partitions(reported: &[Partition], out: &mut Text) {
-    let (shown, left_out) = select(reported);
+fn partitions(reported: &[Partition], order: &TopicOrder, out: &mut Text) {
+    let (shown, left_out) = select(reported, order);
     let summable: [FamilyOf<PartitionRegistration, usize>; 3] = [
         ("kafka_topic_partition_replicas", "Replicas of the partition.", |it| it.replicas.len()),
         ("kafka_topic_partition_in_sync_replica", "In-sync replicas of the partition.", |it| it.isr.len()),
@@ -96,6 +95,7 @@ fn partitions(reported: &[Partition], out: &mut Text) {
 
 #[cfg(test)]
 mod tests {
+    use super::super::topics::TOPICS_MAX;
     use super::*;
     use corelog_config::MetricNames;
     use corelog_protocol::messages::PartitionRecord;
@@ -112,7 +112,7 @@ mod tests {
             let state_of = |n: usize| if n >= 30_000 - shrunk_count { &shrunk } else { &healthy };
             let reported: Vec<_> = (0..30_000).map(|n| (&*names[n / 3], n as i32 % 3, state_of(n))).collect();
             let mut out = Text::new(MetricNames::Strimzi);
-            partitions(&reported, &mut out);
+            partitions(&reported, &TopicOrder::default(), &mut out);
             let text = out.finish();
             let series = |name: &str| {
                 let lines = text.lines().filter(|line| line.starts_with(&format!("kafka_topic_partition_{name}{{")));

@@ -5,8 +5,10 @@ use super::topics::{OTHERS, per_topic};
 use crate::admin::text::{Kind, Text};
 use corelog_coordinator::group::GroupFacts;
 use corelog_server::monitor::{CoreFacts, GROUPS_MAX};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 /// Committed offsets with lines of their own, in all groups.
 pub const OFFSETS_MAX: usize = 5000;
@@ -45,23 +47,40 @@ pub fn write(cores: &[CoreFacts], replicas: &[Replica], out: &mut Text) {
     for ((protocol, state), groups) in states {
         family.sample(&[("protocol", &protocol), ("state", &state)], groups);
     }
+    let ends = end_offsets(cores, replicas, &groups);
+    if groups.len() > GROUPS_MAX || groups.iter().map(|group| group.offsets.len()).sum::<usize>() > OFFSETS_MAX {
+        // The groups that are furthest behind keep their series.
+        let lag = |(topic, index, offset): &(Arc<str>, i32, i64)| {
+            Some((*ends.get(&(&**topic, *index))?)?.saturating_sub(*offset).max(0))
+        };
+        groups.sort_by_cached_key(|it| {
+            Reverse((it.members > 0, it.offsets.iter().filter_map(lag).fold(0, i64::saturating_add)))
+        });
+    }
     groups.truncate(GROUPS_MAX);
     let help = "Groups omitted from per-group metrics because the series limit was reached.";
     out.gauge("corelog_metrics_groups_left_out", help, count.saturating_sub(groups.len()));
 
     let mut family = out.family("kafka_consumergroup_members", Kind::Gauge, "Members of the group.");
     groups.iter().for_each(|group| family.sample(&[("consumergroup", &group.id)], group.members));
-    offsets(cores, replicas, &groups, out);
+    offsets(&ends, &groups, out);
 }
 
-fn offsets(cores: &[CoreFacts], replicas: &[Replica], groups: &[&GroupFacts], out: &mut Text) {
+/// `None` where the leader has not answered.
+type EndOffsets<'a> = HashMap<(&'a str, i32), Option<i64>>;
+
+fn end_offsets<'a>(cores: &'a [CoreFacts], replicas: &[Replica<'a>], groups: &[&GroupFacts]) -> EndOffsets<'a> {
     let consumed: HashSet<&str> = groups.iter().flat_map(|group| &group.offsets).map(|it| &*it.0).collect();
     let partitions = per_topic(replicas).filter(|topic| consumed.contains(&*topic[0].0.name.topic)).flatten();
-    let mut ends: HashMap<(&str, i32), Option<i64>> =
+    let mut ends: EndOffsets =
         partitions.map(|(p, _)| ((&*p.name.topic, p.name.partition), Some(p.high_watermark.0))).collect();
     // A follower's own high watermark can be far behind its leader's.
     let remote = cores.iter().flat_map(|core| &core.coordinators.remote_ends);
     ends.extend(remote.map(|(name, end)| ((&*name.topic, name.partition), *end)));
+    ends
+}
+
+fn offsets(ends: &EndOffsets, groups: &[&GroupFacts], out: &mut Text) {
     let mut committed = Vec::new();
     let mut lag_sums = Vec::new();
     for group in groups {

@@ -15,6 +15,7 @@ mod membership;
 mod mqtt;
 mod quorum;
 mod quotas;
+mod ranking;
 mod recent;
 mod registry;
 mod remote;
@@ -28,6 +29,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod users;
 mod warnings;
 
 pub(super) use recent::History;
@@ -48,7 +50,7 @@ use corelog_ring::{clock, fs, runtime, stats};
 use corelog_security::audit::AuditCounts;
 use corelog_security::quota::QuotaUsage;
 use corelog_server::monitor::StraySummary;
-use corelog_server::monitor::{ClusterHealth, ControllerFacts, CoreFacts, Member, RemoteFacts, Standing};
+use corelog_server::monitor::{Account, ClusterHealth, ControllerFacts, CoreFacts, Member, RemoteFacts, Standing};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use std::io::Write;
@@ -100,6 +102,7 @@ pub(super) struct Snapshot {
     pooled_idle_bytes: usize,
     request_budget: RequestBudgetUsage,
     quotas: QuotaUsage,
+    users: Vec<(Arc<str>, Account)>,
     state_budget: StateBudget,
     service_budget: ServiceBudget,
     failed_services: Vec<(ServiceKind, String)>,
@@ -120,6 +123,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, labels: Names, gzip: bool) -> Body
     let (image, member) = (node.image(), monitor.member());
     // Not on a background thread, which could be preempted while it holds a lock that cores take.
     let quotas = shared.quotas.usage(quotas::LISTED_MAX, clock::mono());
+    let users = shared.ledger.users();
     let audit = shared.audit.as_ref().map(|log| log.counts()).unwrap_or_default();
     let replica_faults = replica_faults::FaultCounts::of(
         &shared.replica_faults,
@@ -159,6 +163,7 @@ pub(super) async fn scrape(admin: &Rc<Admin>, labels: Names, gzip: bool) -> Body
             pooled_idle_bytes: stats::pooled_idle_bytes(),
             request_budget: shared.request_budget.usage(),
             quotas,
+            users,
             state_budget: shared.state_budget.clone(),
             service_budget: shared.service_budget.clone(),
             failed_services,
@@ -223,12 +228,13 @@ pub(super) fn text(snapshot: &Snapshot) -> String {
     requests::write_budget(snapshot.request_budget, &mut out);
     if has_broker_metrics(snapshot, &out) {
         let replicas = topics::sorted_replicas(&snapshot.cores);
-        topics::write(snapshot, &replicas, recent, &mut out);
-        exporter::write(snapshot, &mut out);
+        let order = &topics::write(snapshot, &replicas, recent, &mut out);
+        exporter::write(snapshot, order, &mut out);
+        users::write(&snapshot.users, recent, &mut out);
         groups::write(&snapshot.cores, &replicas, &mut out);
         coordinators::write(&snapshot.cores, &mut out);
-        share::write(snapshot, &mut out);
-        remote::write(snapshot, recent, &mut out);
+        share::write(snapshot, order, &mut out);
+        remote::write(snapshot, order, recent, &mut out);
         mqtt::write(snapshot.mqtt.as_ref(), &mut out);
         cores::write_fetch_sessions(&snapshot.cores, &mut out);
         quotas::write_recent(&snapshot.quotas, recent, &mut out);

@@ -3,7 +3,9 @@
 //! They are differences to an earlier scrape, so a node that is not scraped spends nothing on them.
 
 use super::mbean::MBean;
+use super::ranking::{Candidate, Ranking};
 use crate::admin::text::{Family, Text};
+use corelog_base::Uuid;
 use corelog_base::histogram::Distribution;
 use std::collections::{HashMap, VecDeque};
 use std::fmt::Display;
@@ -18,6 +20,9 @@ const SPACING: Duration = Duration::from_secs(5);
 const QUANTILES: [(&str, f64); 6] =
     [("0.50", 0.5), ("0.75", 0.75), ("0.95", 0.95), ("0.98", 0.98), ("0.99", 0.99), ("0.999", 0.999)];
 
+/// How many counters a topic has.
+pub const TOPIC_COUNTERS: usize = 7;
+
 /// What earlier scrapes saw. Only the threads that write scrapes take its lock.
 #[derive(Clone, Default)]
 pub struct History(Arc<Mutex<AllSeries>>);
@@ -26,6 +31,8 @@ pub struct History(Arc<Mutex<AllSeries>>);
 struct AllSeries {
     counters: HashMap<String, Series<f64>>,
     histograms: HashMap<String, Series<Distribution>>,
+    topics: Ranking<Uuid, TOPIC_COUNTERS>,
+    users: Ranking<Arc<str>, 3>,
 }
 
 struct Series<T> {
@@ -70,6 +77,20 @@ impl<T: Clone + Default + PartialEq> Series<T> {
 }
 
 impl Recent<'_> {
+    /// See [`Ranking::rank`].
+    pub fn rank_topics(
+        &mut self,
+        topics: &[Candidate<Uuid, TOPIC_COUNTERS>],
+        shown_max: usize,
+    ) -> (Vec<usize>, [u64; TOPIC_COUNTERS]) {
+        self.series.topics.rank(topics, shown_max, self.uptime, self.is_complete)
+    }
+
+    /// See [`Ranking::rank`].
+    pub fn rank_users(&mut self, users: &[Candidate<Arc<str>, 3>], shown_max: usize) -> (Vec<usize>, [u64; 3]) {
+        self.series.users.rank(users, shown_max, self.uptime, self.is_complete)
+    }
+
     /// The growth per second of a counter that began with the node.
     pub fn rate(&mut self, key: &str, total: f64) -> Option<f64> {
         self.rate_of_age(key, total, Some(self.uptime))

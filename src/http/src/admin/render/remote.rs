@@ -3,7 +3,7 @@
 use super::mbean::MBeanType;
 use super::recent::Recent;
 use super::requests::distribution;
-use super::topics::{BROKER_TOPIC_METRICS, TOPICS_MAX};
+use super::topics::{BROKER_TOPIC_METRICS, TopicOrder};
 use super::{FamilyOf, Snapshot};
 use crate::admin::text::{Family, Kind, Text};
 use corelog_server::monitor::{RemoteFacts, RemoteTopicFacts};
@@ -91,14 +91,16 @@ fn reader(facts: Option<&RemoteFacts>, recent: &mut Recent, out: &mut Text) {
     }
 }
 
-pub fn write(snapshot: &Snapshot, recent: &mut Recent, out: &mut Text) {
+pub fn write(snapshot: &Snapshot, order: &TopicOrder, recent: &mut Recent, out: &mut Text) {
     let facts = snapshot.remote.as_ref();
     reader(facts, recent, out);
+    let topics = facts.into_iter().flat_map(|facts| &facts.topics);
+    let named = topics.filter_map(|(id, topic)| Some((&*snapshot.image.topic_by_id(id)?.name, topic)));
+    let (shown, _) = order.split(named, |topic| topic.0);
     let by_topic = |family: &mut Family, value: fn(&RemoteTopicFacts) -> u64| {
         let Some(facts) = facts else { return };
         family.sample(&[], value(&facts.total));
-        let named = facts.topics.iter().filter_map(|(id, topic)| Some((&snapshot.image.topic_by_id(id)?.name, topic)));
-        named.take(TOPICS_MAX).for_each(|(name, topic)| family.sample(&[("topic", name)], value(topic)));
+        shown.iter().for_each(|(name, topic)| family.sample(&[("topic", name)], value(topic)));
     };
     let meters = METERS.map(|(name, help, value)| (BROKER_TOPIC_METRICS.meter(name), help, value));
     let gauges = GAUGES.map(|(name, help, value)| (BROKER_TOPIC_METRICS.gauge(name), help, value));

@@ -2,7 +2,7 @@
 
 use super::Snapshot;
 use super::mbean::MBeanType;
-use super::topics::{BROKER_TOPIC_METRICS, OTHERS, TOPICS_MAX};
+use super::topics::{BROKER_TOPIC_METRICS, OTHERS, TopicOrder};
 use crate::admin::text::Text;
 use corelog_server::monitor::{ACKNOWLEDGE_TYPES, Counted, DeadLetterCounts, ShareRequests};
 use std::collections::BTreeMap;
@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 const SHARE_GROUP_METRICS: MBeanType = MBeanType("kafka.server", "ShareGroupMetrics");
 
 /// All cores together.
-pub fn write(snapshot: &Snapshot, out: &mut Text) {
-    requests(snapshot, out);
+pub fn write(snapshot: &Snapshot, order: &TopicOrder, out: &mut Text) {
+    requests(snapshot, order, out);
     let acknowledged = SHARE_GROUP_METRICS.meter("RecordAcknowledgementsPerSec");
     acknowledged.write(out, "Records acknowledged, by acknowledgement type.", |family| {
         for (at, kind) in ACKNOWLEDGE_TYPES.iter().enumerate() {
@@ -45,7 +45,7 @@ fn dead_letters(snapshot: &Snapshot, out: &mut Text) {
 }
 
 /// Topics that share consumers never asked for have no lines.
-fn requests(snapshot: &Snapshot, out: &mut Text) {
+fn requests(snapshot: &Snapshot, order: &TopicOrder, out: &mut Text) {
     let mut all = ShareRequests::default();
     let mut topics: BTreeMap<&str, ShareRequests> = BTreeMap::new();
     for traffic in snapshot.cores.iter().map(|core| &core.share) {
@@ -57,10 +57,8 @@ fn requests(snapshot: &Snapshot, out: &mut Text) {
             }
         }
     }
-    if let Some(first_other) = topics.keys().nth(TOPICS_MAX).copied() {
-        let others = topics.split_off(first_other).into_values();
-        topics.insert(OTHERS, others.fold(ShareRequests::default(), Counted::plus));
-    }
+    let (mut topics, others) = order.split(topics.into_iter(), |topic| topic.0);
+    topics.extend(others.into_iter().map(|it| it.1).reduce(Counted::plus).map(|sum| (OTHERS, sum)));
     let families: [(&str, &str, fn(&ShareRequests) -> u64); 4] = [
         ("TotalShareFetchRequestsPerSec", "Share fetch requests", |r| r.fetches),
         ("FailedShareFetchRequestsPerSec", "Failed share fetch requests", |r| r.fetches_failed),

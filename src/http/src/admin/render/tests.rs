@@ -155,6 +155,7 @@ fn snapshot(cores: Vec<CoreFacts>) -> Snapshot {
         pooled_idle_bytes: 0,
         request_budget: Default::default(),
         quotas: QuotaUsage::default(),
+        users: Vec::new(),
         state_budget: StateBudget::new(1 << 20),
         service_budget: ServiceBudget::new(1 << 20, 1024, &ServiceKind::ALL),
         failed_services: Vec::new(),
@@ -303,6 +304,21 @@ fn the_text_is_bounded_and_says_what_it_sums() {
     has(&text, "corelog_metrics_groups_left_out 4000");
     has(&text, &format!("corelog_metrics_group_offsets_left_out {}", GROUPS_MAX * 20 - groups::OFFSETS_MAX));
     assert!(text.lines().count() < 50_000 && text.len() < 5 << 20, "{} bytes", text.len());
+}
+
+#[test]
+fn a_wide_topic_costs_only_its_own_series_and_the_busiest_keeps_its_own() {
+    let mut all = Vec::from_iter((0..topics::PARTITIONS_MAX as i32 - 1).map(|index| partition("a-wide", index)));
+    all.extend((0..topics::TOPICS_MAX).map(|n| partition(&format!("t{n:05}"), 0)));
+    all.push(PartitionFacts { bytes_in: 1 << 40, ..partition("z-busy", 0) });
+    let user = |n: usize| (n.to_string().into(), Account::default());
+    let text = text(&Snapshot { users: (0..=users::USERS_MAX).map(user).collect(), ..snapshot(vec![core(0, all)]) });
+    has(&text, &format!("corelog_metrics_partitions_left_out {}", topics::PARTITIONS_MAX - 1));
+    has(&text, &format!("kafka_server_brokertopicmetrics_bytesin_total{{topic=\"z-busy\"}} {}", 1_u64 << 40));
+    assert!(
+        text.contains("kafka_log_log_size{topic=\"z-busy\"") && text.contains("kafka_log_log_size{topic=\"t00999\"")
+    );
+    has(&text, "corelog_metrics_users_summed 1");
 }
 
 #[test]

@@ -1,50 +1,72 @@
 //! Traffic by topic, and partitions: sizes and offsets.
 
 use super::mbean::MBeanType;
-use super::recent::Recent;
+use super::ranking::Candidate;
+use super::recent::{Recent, TOPIC_COUNTERS};
 use super::replication::Replica;
 use super::{FamilyOf, Snapshot};
 use crate::admin::text::{Family, Kind, Text};
 use corelog_base::Uuid;
 use corelog_server::monitor::{CoreFacts, Counted, Fetches, PartitionFacts, Produces};
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
-
-type TopicFamily = (&'static str, &'static str, u64, fn(&TopicSum) -> u64);
+use std::collections::HashMap;
 
 /// Topics with lines of their own; the others are summed.
 pub const TOPICS_MAX: usize = 1000;
-/// Partitions with lines of their own: those of the first topics by name, as long as they fit.
+/// Partitions with lines of their own.
 pub const PARTITIONS_MAX: usize = 2000;
+/// A wider topic gets lines for its partitions only in the room that all others leave.
+const WIDE_TOPIC_PARTITIONS: usize = PARTITIONS_MAX / 4;
 /// The label of what is summed.
 pub const OTHERS: &str = "(others)";
 
 pub const BROKER_TOPIC_METRICS: MBeanType = MBeanType("kafka.server", "BrokerTopicMetrics");
 
+/// This broker's topics by their claim to series, in every family: the unhealthy, then the busiest.
 #[derive(Default)]
-struct TopicSum {
-    produced: Produces,
-    fetched: Fetches,
-    size_bytes: u64,
-}
+pub struct TopicOrder<'a>(HashMap<&'a str, usize>);
 
-impl TopicSum {
-    fn add(&mut self, other: &Self) {
-        self.produced = self.produced.plus(other.produced);
-        self.fetched = self.fetched.plus(other.fetched);
-        self.size_bytes += other.size_bytes;
+impl TopicOrder<'_> {
+    /// The first `TOPICS_MAX` of `items` by their topics' claims, and the others. Without others the order stays.
+    pub fn split<'t, T>(&self, items: impl Iterator<Item = T>, topic: impl Fn(&T) -> &'t str) -> (Vec<T>, Vec<T>) {
+        let mut shown = Vec::from_iter(items);
+        if shown.len() <= TOPICS_MAX {
+            return (shown, Vec::new());
+        }
+        shown.sort_by_cached_key(|item| self.rank(topic(item)));
+        let others = shown.split_off(TOPICS_MAX);
+        (shown, others)
+    }
+
+    /// The `partitions` with lines of their own, and the others. Each topic's partitions stand together. A topic is shown
+    /// whole or not at all, because half of one would look like a small one.
+    pub fn split_partitions<'t, P: Copy>(&self, partitions: &[P], topic: impl Fn(&P) -> &'t str) -> (Vec<P>, Vec<P>) {
+        if partitions.len() <= PARTITIONS_MAX {
+            return (partitions.to_vec(), Vec::new());
+        }
+        let mut topics = Vec::from_iter(partitions.chunk_by(|a, b| topic(a) == topic(b)));
+        topics.sort_by_cached_key(|it| (it.len() > WIDE_TOPIC_PARTITIONS, self.rank(topic(&it[0]))));
+        let mut room = PARTITIONS_MAX;
+        let (shown, mut others): (Vec<_>, Vec<_>) =
+            topics.into_iter().partition(|it| room.checked_sub(it.len()).map(|left| room = left).is_some());
+        others.sort_by_cached_key(|it| self.rank(topic(&it[0])));
+        (shown.concat(), others.concat())
+    }
+
+    fn rank(&self, topic: &str) -> usize {
+        self.0.get(topic).copied().unwrap_or(usize::MAX)
     }
 }
 
 /// All of it.
-pub fn write(snapshot: &Snapshot, replicas: &[Replica], recent: &mut Recent, out: &mut Text) {
-    let partitions: Vec<&PartitionFacts> = replicas.iter().map(|(partition, _)| *partition).collect();
-    traffic(snapshot, replicas, out);
-    let shown = with_own_series(&partitions);
-    by_partition(snapshot, shown, &partitions[shown.len()..], out);
+pub fn write<'a>(snapshot: &Snapshot, replicas: &[Replica<'a>], recent: &mut Recent, out: &mut Text) -> TopicOrder<'a> {
+    let order = traffic(snapshot, replicas, recent, out);
+    let (shown, left_out) = order.split_partitions(replicas, |it| &it.0.name.topic);
+    let [shown_facts, left_out_facts] = [&shown, &left_out].map(|it| Vec::from_iter(it.iter().map(|it| it.0)));
+    by_partition(snapshot, &shown_facts, &left_out_facts, out);
     let help = "Partitions omitted from per-partition metrics; topic totals still include them.";
-    out.gauge("corelog_metrics_partitions_left_out", help, partitions.len() - shown.len());
-    super::replication::write(snapshot, replicas, shown.len(), recent, out);
+    out.gauge("corelog_metrics_partitions_left_out", help, left_out.len());
+    super::replication::write(snapshot, &[&shown[..], &left_out].concat(), shown.len(), recent, out);
+    order
 }
 
 /// By topic name and partition. Names are compared once per topic, not per partition.
@@ -61,94 +83,100 @@ pub fn per_topic<'a, 'b>(sorted: &'a [Replica<'b>]) -> impl Iterator<Item = &'a 
     sorted.chunk_by(|a, b| a.0.id.topic_id == b.0.id.topic_id)
 }
 
-fn by_topic(snapshot: &Snapshot, replicas: &[Replica]) -> (BTreeMap<Arc<str>, TopicSum>, usize) {
-    let mut topics: BTreeMap<Arc<str>, TopicSum> = BTreeMap::new();
-    let mut names: HashMap<Uuid, Arc<str>> = HashMap::new();
-    for replicas in per_topic(replicas) {
-        let (first, _) = replicas[0];
-        names.insert(first.id.topic_id, first.name.topic.clone());
-        let sum = topics.entry(first.name.topic.clone()).or_default();
-        for (facts, _) in replicas {
-            let (produces, bytes, records) = (facts.produces, facts.bytes_in, facts.records_in);
-            sum.produced = sum.produced.plus(Produces { produces, bytes, records, failed: 0 });
-            sum.size_bytes += facts.size_bytes;
-        }
-    }
-    for (id, fetched) in snapshot.cores.iter().flat_map(|core| &core.fetched_by_topic) {
-        if let Some(topic) = names.get(id).and_then(|name| topics.get_mut(name)) {
-            topic.fetched = topic.fetched.plus(*fetched);
-        }
-    }
-    for (id, produced) in snapshot.cores.iter().flat_map(|core| &core.produced_by_topic) {
-        if let Some(topic) = names.get(id).and_then(|name| topics.get_mut(name)) {
-            topic.produced = topic.produced.plus(*produced);
-        }
-    }
-    let summed = topics.len().saturating_sub(TOPICS_MAX);
-    if summed > 0 {
-        let first_other = topics.keys().nth(TOPICS_MAX).cloned();
-        let others = first_other.map(|first| topics.split_off(&first)).unwrap_or_default();
-        let mut sum = TopicSum::default();
-        others.values().for_each(|other| sum.add(other));
-        topics.insert(OTHERS.into(), sum);
-    }
-    (topics, summed)
+/// Name and help of the counters of a topic, in the order of [`counters`].
+const COUNTERS: [(&str, &str); TOPIC_COUNTERS] = [
+    ("BytesInPerSec", "Bytes received from producers"),
+    ("BytesOutPerSec", "Record bytes sent in fetch responses"),
+    ("MessagesInPerSec", "Records received from producers"),
+    ("TotalProduceRequestsPerSec", "Produce requests, counted per partition"),
+    ("TotalFetchRequestsPerSec", "Fetch requests, counted per partition"),
+    ("FailedFetchRequestsPerSec", "Failed fetch requests, counted per partition"),
+    ("FailedProduceRequestsPerSec", "Failed produce requests, counted per partition."),
+];
+
+fn counters(produced: Produces, fetched: Fetches) -> [u64; TOPIC_COUNTERS] {
+    [
+        produced.bytes,
+        fetched.bytes,
+        produced.records,
+        produced.produces,
+        fetched.fetches,
+        fetched.failed,
+        produced.failed,
+    ]
 }
 
-fn traffic(snapshot: &Snapshot, replicas: &[Replica], out: &mut Text) {
-    let (topics, summed) = by_topic(snapshot, replicas);
-    let all = |value: fn(&CoreFacts) -> u64| snapshot.cores.iter().map(value).sum::<u64>();
-    let families: [TopicFamily; 6] = [
-        ("BytesInPerSec", "Bytes received from producers", all(|c| c.bytes_in), |t| t.produced.bytes),
-        ("MessagesInPerSec", "Records received from producers", all(|c| c.records_in), |t| t.produced.records),
-        ("TotalProduceRequestsPerSec", "Produce requests, counted per partition", all(|c| c.produces), |t| {
-            t.produced.produces
-        }),
-        ("BytesOutPerSec", "Record bytes sent in fetch responses", all(|c| c.fetched.bytes), |t| t.fetched.bytes),
-        ("TotalFetchRequestsPerSec", "Fetch requests, counted per partition", all(|c| c.fetched.fetches), |t| {
-            t.fetched.fetches
-        }),
-        ("FailedFetchRequestsPerSec", "Failed fetch requests, counted per partition", all(|c| c.fetched.failed), |t| {
-            t.fetched.failed
-        }),
-    ];
-    let samples = |family: &mut Family, sum: u64, value: fn(&TopicSum) -> u64| {
-        family.sample(&[], sum);
-        topics.iter().for_each(|(topic, sums)| family.sample(&[("topic", topic)], value(sums)));
-    };
-    for (name, help, sum, value) in families {
-        let help = format!("{help}; the series without a topic is the broker's total.");
-        BROKER_TOPIC_METRICS.meter(name).write(out, &help, |family| samples(family, sum, value));
+fn candidates(cores: &[CoreFacts], topics: &[&[Replica]]) -> Vec<Candidate<Uuid, TOPIC_COUNTERS>> {
+    fn by_id<'a, T: Counted + 'a>(counts: impl Iterator<Item = &'a (Uuid, T)>) -> HashMap<Uuid, T> {
+        let mut sums = HashMap::new();
+        counts.for_each(|(id, more)| {
+            _ = sums.entry(*id).and_modify(|sum: &mut T| *sum = sum.plus(*more)).or_insert(*more)
+        });
+        sums
     }
-    // Queries for corelog's own name expect one series, and would count those of the topics a second time.
-    let (mbean, failed) = (BROKER_TOPIC_METRICS.meter("FailedProduceRequestsPerSec"), all(|c| c.produces_failed));
-    let help = "Failed produce requests, counted per partition.";
-    mbean.write_own(out, help, |family| family.sample(&[], failed));
-    mbean.write_jmx(out, help, |family| samples(family, failed, |t| t.produced.failed));
+    let produced = by_id(cores.iter().flat_map(|core| &core.produced_by_topic));
+    let fetched = by_id(cores.iter().flat_map(|core| &core.fetched_by_topic));
+    let candidate = |replicas: &&[Replica]| {
+        let key = replicas[0].0.id.topic_id;
+        let produced = replicas.iter().fold(produced.get(&key).copied().unwrap_or_default(), |sum, (it, _)| {
+            sum.plus(Produces { produces: it.produces, bytes: it.bytes_in, records: it.records_in, failed: 0 })
+        });
+        let is_unhealthy =
+            replicas.iter().any(|(it, state)| it.leads && (it.under_min_isr || state.in_sync < state.replicas));
+        Candidate { key, counters: counters(produced, fetched.get(&key).copied().unwrap_or_default()), is_unhealthy }
+    };
+    topics.iter().map(candidate).collect()
+}
+
+fn traffic<'a>(snapshot: &Snapshot, replicas: &[Replica<'a>], recent: &mut Recent, out: &mut Text) -> TopicOrder<'a> {
+    let topics = Vec::from_iter(per_topic(replicas));
+    let (candidates, name) = (candidates(&snapshot.cores, &topics), |index: usize| &*topics[index][0].0.name.topic);
+    let (mut order, others) = recent.rank_topics(&candidates, TOPICS_MAX);
+    let ranks = TopicOrder(order.iter().enumerate().map(|(rank, index)| (name(*index), rank)).collect());
+    let summed = order.split_off(order.len().min(TOPICS_MAX));
+    order.sort_unstable();
+    let samples = |family: &mut Family, own: &dyn Fn(usize) -> u64, others: u64| {
+        order.iter().for_each(|index| family.sample(&[("topic", &name(*index))], own(*index)));
+        if !summed.is_empty() {
+            family.sample(&[("topic", &OTHERS)], others);
+        }
+    };
+    for (at, (mbean, help)) in COUNTERS.into_iter().enumerate() {
+        let of_core = |it: &CoreFacts| {
+            let produced = Produces {
+                produces: it.produces,
+                bytes: it.bytes_in,
+                records: it.records_in,
+                failed: it.produces_failed,
+            };
+            counters(produced, it.fetched)[at]
+        };
+        let (mbean, total) = (BROKER_TOPIC_METRICS.meter(mbean), snapshot.cores.iter().map(of_core).sum::<u64>());
+        let all = |family: &mut Family| {
+            family.sample(&[], total);
+            samples(family, &|index| candidates[index].counters[at], others[at]);
+        };
+        if at + 1 < TOPIC_COUNTERS {
+            mbean.write(out, &format!("{help}; the series without a topic is the broker's total."), all);
+        } else {
+            // Queries for corelog's own name expect one series, and would count those of the topics a second time.
+            mbean.write_own(out, help, |family| family.sample(&[], total));
+            mbean.write_jmx(out, help, all);
+        }
+    }
     for name in ["ProduceMessageConversionsPerSec", "FetchMessageConversionsPerSec"] {
         BROKER_TOPIC_METRICS.meter(name).write_jmx_value(out, "Always 0: no other record format is served.", Some(0));
     }
     let mut family =
         out.family("corelog_topic_log_size_bytes", Kind::Gauge, "Size of the topic's logs on this broker, in bytes.");
-    topics.iter().for_each(|(topic, sums)| family.sample(&[("topic", topic)], sums.size_bytes));
+    let size_bytes = |index: usize| topics[index].iter().map(|it| it.0.size_bytes).sum();
+    samples(&mut family, &size_bytes, summed.iter().copied().map(size_bytes).sum());
     out.gauge(
         "corelog_metrics_topics_summed",
         "Topics summed under the label (others) because the series limit was reached.",
-        summed,
+        summed.len(),
     );
-}
-
-fn with_own_series<'a>(partitions: &'a [&'a PartitionFacts]) -> &'a [&'a PartitionFacts] {
-    // Whole topics: half a topic would look like a small one.
-    let mut told = partitions.len().min(PARTITIONS_MAX);
-    let same_topic = |at: usize| match (partitions.get(at.wrapping_sub(1)), partitions.get(at)) {
-        (Some(before), Some(next)) => before.name.topic == next.name.topic,
-        _ => false,
-    };
-    while same_topic(told) {
-        told -= 1;
-    }
-    partitions.get(..told).unwrap_or_default()
+    ranks
 }
 
 /// Writes a gauge that can be added up. For dashboards that do so, the partitions without series of their own are summed by topic.

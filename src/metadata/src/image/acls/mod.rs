@@ -14,7 +14,13 @@ pub use subnets::subnet_of;
 use corelog_base::Uuid;
 use name::Name;
 use shared_map::SharedMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Matches every principal, of any type.
+pub const EVERYONE: &str = "User:*";
+/// Begins the principal of a group of users.
+pub const GROUP_PREFIX: &str = "Group:";
 
 /// The operations that ACLs name, as sets of [`Operation::bit`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,7 +46,11 @@ struct TypeIndex {
     /// How many ACLs each pattern has, for any principal.
     counts: Patterns<usize>,
     by_principal: SharedMap<Name, PrincipalIndex>,
+    /// How many ACLs each pattern has for each group. A check finds the few groups of a resource here, however many a user has.
+    groups: Patterns<Option<Arc<CountByGroup>>>,
 }
+
+type CountByGroup = BTreeMap<Arc<str>, usize>;
 
 #[derive(Clone, Debug, Default)]
 struct PrincipalIndex {
@@ -76,7 +86,7 @@ impl AclsImage {
 
     /// True where any ACL, of any principal, applies to the resource.
     pub fn protects(&self, resource_type: ResourceType, name: &str) -> bool {
-        self.by_type[slot(resource_type)].counts.matching(name).any(|count| count > 0)
+        self.by_type[slot(resource_type)].counts.matching(name).any(|count| *count > 0)
     }
 
     /// What the ACLs that name `principal` say of every host, of `host` and of its subnets.
@@ -90,6 +100,27 @@ impl AclsImage {
         index
             .into_iter()
             .flat_map(move |index| std::iter::once(&index.any_host).chain(index.by_subnet.containing(host.ip)))
+    }
+
+    /// The principals of the groups that have an ACL for the resource. One may come several times.
+    pub fn groups_with_acls<'a>(&'a self, resource_type: ResourceType, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.by_type[slot(resource_type)].groups.matching(name).flatten().flat_map(|it| it.keys()).map(|it| &**it)
+    }
+
+    /// Whether `user` is a stored member of the group with this principal. That is an ALLOW of READ on the consumer group of
+    /// that very name, for that very user, from every host. Apache Kafka keeps such an ACL, and its tools manage it.
+    pub fn is_member(&self, user: &str, group: &str) -> bool {
+        let index = self.by_type[slot(ResourceType::Group)].by_principal.get(user.as_bytes());
+        let grants = index.filter(|_| user != EVERYONE).and_then(|index| index.any_host.literal(group));
+        let (read, all) = (Operation::Read.bit(), Operation::All.bit());
+        grants.is_some_and(|it| it.allowed & read != 0 && it.denied & (read | all) == 0)
+    }
+
+    /// The principals of the groups of which `user` is a stored member.
+    pub fn stored_groups<'a>(&'a self, user: &'a str) -> impl Iterator<Item = &'a str> {
+        let index = self.by_type[slot(ResourceType::Group)].by_principal.get(user.as_bytes());
+        let names = index.into_iter().flat_map(|index| index.any_host.iter()).filter(|it| it.0 == PatternType::Literal);
+        names.map(|it| it.1).filter(move |name| name.starts_with(GROUP_PREFIX) && self.is_member(user, name))
     }
 
     /// Whether an ACL of `principal` is for one host or subnet.
@@ -125,6 +156,15 @@ impl AclsImage {
         let Some(resource_type) = ResourceType::from_code(acl.resource_type) else { return };
         let index = &mut self.by_type[slot(resource_type)];
         index.counts.update(acl, |count| if added { count + 1 } else { count - 1 });
+        if acl.principal.starts_with(GROUP_PREFIX) {
+            index.groups.update(acl, |old| {
+                let mut groups = old.map(Arc::unwrap_or_clone).unwrap_or_default();
+                let count = groups.remove(&acl.principal).unwrap_or(0);
+                let count = if added { count + 1 } else { count - 1 };
+                groups.extend((count > 0).then(|| (acl.principal.clone(), count)));
+                (!groups.is_empty()).then(|| Arc::new(groups))
+            });
+        }
         index.by_principal.update(Name::new(&acl.principal), |old| {
             let mut new = old.unwrap_or_default();
             new.update(acl, added);

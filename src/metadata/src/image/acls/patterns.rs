@@ -14,24 +14,29 @@ pub struct Patterns<V> {
     prefix_lengths: Vec<(usize, usize)>,
 }
 
-impl<V: Copy + Default + PartialEq> Patterns<V> {
+impl<V: Clone + Default + PartialEq> Patterns<V> {
     /// The values of all patterns that match `name`.
-    pub fn matching(&self, name: &str) -> impl Iterator<Item = V> {
-        self.covering(name).chain(self.literal.get(name.as_bytes()).copied())
+    pub fn matching(&self, name: &str) -> impl Iterator<Item = &V> {
+        self.covering(name).chain(self.literal(name))
+    }
+
+    /// The value of the pattern that is exactly `name`.
+    pub(super) fn literal(&self, name: &str) -> Option<&V> {
+        self.literal.get(name.as_bytes())
     }
 
     /// The values of the patterns that match every name beginning with `prefix`.
-    pub fn covering(&self, prefix: &str) -> impl Iterator<Item = V> {
+    pub fn covering(&self, prefix: &str) -> impl Iterator<Item = &V> {
         let lengths = self.prefix_lengths.iter().take_while(|(length, _)| *length <= prefix.len());
-        let prefixed = lengths.filter_map(|(length, _)| self.prefixed.get(prefix.as_bytes().get(..*length)?).copied());
-        std::iter::once(self.wildcard).chain(prefixed)
+        let prefixed = lengths.filter_map(|(length, _)| self.prefixed.get(prefix.as_bytes().get(..*length)?));
+        std::iter::once(&self.wildcard).chain(prefixed)
     }
 
     /// All patterns; the wildcard is the empty prefix.
-    pub fn iter(&self) -> impl Iterator<Item = (PatternType, &str, V)> {
-        let prefixed = self.prefixed.iter().map(|(name, value)| (PatternType::Prefixed, name.as_str(), *value));
-        let literal = self.literal.iter().map(|(name, value)| (PatternType::Literal, name.as_str(), *value));
-        std::iter::once((PatternType::Prefixed, "", self.wildcard)).chain(prefixed).chain(literal)
+    pub fn iter(&self) -> impl Iterator<Item = (PatternType, &str, &V)> {
+        let prefixed = self.prefixed.iter().map(|(name, value)| (PatternType::Prefixed, name.as_str(), value));
+        let literal = self.literal.iter().map(|(name, value)| (PatternType::Literal, name.as_str(), value));
+        std::iter::once((PatternType::Prefixed, "", &self.wildcard)).chain(prefixed).chain(literal)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -49,7 +54,7 @@ impl<V: Copy + Default + PartialEq> Patterns<V> {
                 self.count_prefix(name.len(), !existed);
             }
         } else if &**name == WILDCARD {
-            self.wildcard = change(Some(self.wildcard)).unwrap_or_default();
+            self.wildcard = change(Some(std::mem::take(&mut self.wildcard))).unwrap_or_default();
         } else {
             self.literal.update(Name::new(name), change);
         }

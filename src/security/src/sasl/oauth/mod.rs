@@ -1,5 +1,6 @@
 //! OAUTHBEARER (RFC 7628; KIP-255, KIP-768).
 
+mod claims;
 mod json;
 mod jwks;
 mod jwt;
@@ -8,6 +9,8 @@ mod signed;
 pub(super) mod strimzi;
 mod unsecured;
 
+pub use claims::PREFIX_KEY as TOKEN_PREFIX_KEY;
+pub(super) use claims::TokenUsers;
 pub use key_source::{JwksError, KeySource};
 pub(super) use signed::{ISSUER, SignedValidator};
 pub(super) use unsecured::UnsecuredValidator;
@@ -16,8 +19,13 @@ use super::{Exchange, Failure, Mechanism, Step, StepContext, gs2};
 use jwt::Jwt;
 use std::sync::Arc;
 
+pub(super) struct OAuthBearer {
+    pub validator: Validator,
+    pub users: TokenUsers,
+}
+
 /// How a listener validates tokens.
-pub(super) enum OAuthBearer {
+pub(super) enum Validator {
     Signed(SignedValidator),
     Strimzi(strimzi::StrimziValidator),
     Unsecured(UnsecuredValidator),
@@ -50,13 +58,13 @@ impl Rejection {
 }
 
 struct OAuthExchange {
-    validator: Arc<OAuthBearer>,
+    mechanism: Arc<OAuthBearer>,
     has_reloaded: bool,
 }
 
 impl Mechanism for OAuthBearer {
     fn start(self: Arc<Self>) -> Box<dyn Exchange> {
-        Box::new(OAuthExchange { validator: self, has_reloaded: false })
+        Box::new(OAuthExchange { mechanism: self, has_reloaded: false })
     }
 }
 
@@ -69,22 +77,23 @@ impl Exchange for OAuthExchange {
     fn step(&mut self, message: &[u8], context: &StepContext) -> Result<Step, Failure> {
         let (authorization_id, token) = parse_initial_response(message)
             .ok_or_else(|| Failure::invalid_credentials("malformed OAUTHBEARER client first message"))?;
-        let has_expired_keys = matches!(&*self.validator, OAuthBearer::Strimzi(it) if it.has_expired_keys(context.now));
-        let validated = match (Jwt::parse(token), &*self.validator) {
+        let (OAuthBearer { validator, users }, jwt) = (&*self.mechanism, Jwt::parse(token));
+        let has_expired_keys = matches!(validator, Validator::Strimzi(it) if it.has_expired_keys(context.now));
+        let validated = match (&jwt, validator) {
             (None, _) => Err("the token is not a JWT, or has a claim or header parameter twice".into()),
             (
                 Some(jwt),
-                OAuthBearer::Signed(SignedValidator { source, .. })
-                | OAuthBearer::Strimzi(strimzi::StrimziValidator { source, .. }),
-            ) if !self.has_reloaded && (has_expired_keys || source.needs_reload(&jwt)) => {
+                Validator::Signed(SignedValidator { source, .. })
+                | Validator::Strimzi(strimzi::StrimziValidator { source, .. }),
+            ) if !self.has_reloaded && (has_expired_keys || source.needs_reload(jwt)) => {
                 self.has_reloaded = true;
                 return Ok(Step::ReloadKeys(source.clone()));
             }
-            (Some(jwt), OAuthBearer::Strimzi(strimzi)) => strimzi.validate(&jwt, context.now),
-            (Some(jwt), OAuthBearer::Signed(signed)) => signed.validate(&jwt, context.now.wall),
-            (Some(jwt), OAuthBearer::Unsecured(unsecured)) => unsecured.validate(&jwt, context.now.wall),
+            (Some(jwt), Validator::Strimzi(strimzi)) => strimzi.validate(jwt, context.now),
+            (Some(jwt), Validator::Signed(signed)) => signed.validate(jwt, context.now.wall),
+            (Some(jwt), Validator::Unsecured(unsecured)) => unsecured.validate(jwt, context.now.wall),
         };
-        let identity = match validated {
+        let mut identity = match validated {
             Ok(identity) => identity,
             Err(rejection) => return Ok(rejection.into_step()),
         };
@@ -95,6 +104,9 @@ impl Exchange for OAuthExchange {
                  from the token's principal name ({name:.256})"
             );
             return Err(Failure::with_message(message).of_user(name));
+        }
+        if let Some(jwt) = &jwt {
+            identity.principal = users.principal(name, jwt);
         }
         Ok(Step::Complete { response: Some(Vec::new()), identity })
     }

@@ -1,5 +1,6 @@
 //! Tokens on a listener that names Strimzi's OAuth handler: its `oauth.*` options, over our own keys and signatures.
 
+use super::claims::{GroupsClaim, InvalidClaimPath};
 use super::jwt::Jwt;
 use super::{KeySource, Rejection, key_source};
 use crate::jaas::{JavaOptions, LoginModule};
@@ -29,6 +30,7 @@ const NAMES: [(&str, &str); 2] = [
     ("oauth.username.claim", "oauth.username.prefix"),
     ("oauth.fallback.username.claim", "oauth.fallback.username.prefix"),
 ];
+const GROUPS: [&str; 2] = ["oauth.groups.claim", "oauth.groups.claim.delimiter"];
 /// Without `oauth.`, these are Kafka's keys.
 const TLS: [&str; 5] = [
     "oauth.ssl.endpoint.identification.algorithm",
@@ -49,9 +51,8 @@ const FIXED: [(&str, bool); 6] = [
 /// The broker's own login. Only the inter-broker listener has one, and there the login handler refuses the start.
 const OF_LOGIN: [&str; 4] = ["oauth.audience", "oauth.client.secret", "oauth.scope", "oauth.token.endpoint.uri"];
 /// Strimzi's other options, and what to do about each.
-const REFUSED: [(&str, &str); 5] = [
+const REFUSED: [(&str, &str); 4] = [
     ("oauth.custom.claim.check", "admit users by ACLs instead"),
-    ("oauth.groups.claim oauth.groups.claim.delimiter", "ACLs name users, so remove it"),
     (
         "oauth.introspection.endpoint.uri oauth.introspection.token.param.name oauth.userinfo.endpoint.uri \
          oauth.valid.token.type",
@@ -77,7 +78,12 @@ pub fn has_login_handler(settings: &SecuritySettings) -> bool {
 
 fn enforced() -> impl Iterator<Item = &'static str> {
     let plain = [JWKS, REFRESH.0, EXPIRY.0, ISSUER, CLIENT_ID, CHECKS_ISSUER.0, CHECKS_AUDIENCE.0, CHECKS_TYPE.0];
-    plain.into_iter().chain(NAMES.into_iter().flat_map(<[_; 2]>::from)).chain(TLS).chain(FIXED.map(|(name, _)| name))
+    plain
+        .into_iter()
+        .chain(NAMES.into_iter().flat_map(<[_; 2]>::from))
+        .chain(GROUPS)
+        .chain(TLS)
+        .chain(FIXED.map(|(name, _)| name))
 }
 
 /// The `oauth.*` options of one listener. It has no debug output.
@@ -125,6 +131,11 @@ impl StrimziOptions {
         seconds.map(|seconds| Duration::from_secs(seconds.into()))
     }
 
+    pub(crate) fn groups_claim(&self) -> Result<Option<GroupsClaim>, InvalidClaimPath> {
+        let [claim, delimiter] = GROUPS;
+        self.text(claim).map(|path| GroupsClaim::new(claim, path, self.text(delimiter))).transpose()
+    }
+
     /// All that is wrong or would not be enforced, a sentence each. None quotes a value.
     pub fn refusals(&self) -> Vec<String> {
         let is_accepted =
@@ -149,6 +160,7 @@ impl StrimziOptions {
                 found.push(format!("{claim} must name a top-level claim: corelog does not evaluate JSONPath"));
             }
         }
+        found.extend(self.groups_claim().err().map(|error| error.to_string()));
         let is_set = |name| self.text(name).is_some();
         let [(claim, prefix), (fallback, fallback_prefix)] = NAMES;
         let needs = [
@@ -197,6 +209,10 @@ impl StrimziValidator {
             checks_type: options.flag(CHECKS_TYPE) == Some(true),
             names: if names.is_empty() { vec![("sub".into(), String::new())] } else { names },
         })
+    }
+
+    pub(crate) fn prefixes_all_names(&self) -> bool {
+        self.names.iter().all(|(_, prefix)| !prefix.is_empty())
     }
 
     pub(super) fn has_expired_keys(&self, now: Now) -> bool {

@@ -110,7 +110,7 @@ fn options_of_the_environment_count_too() {
     let settings = SecuritySettings::of_properties(keys(&entry("file:/keys", "")));
     let settings = settings.with_prefix("listener.name.sasl_plaintext.".into());
     let env = |name: &str| (name == "OAUTH_CUSTOM_CLAIM_CHECK").then(String::new);
-    let found = unsupported("SASL_PLAINTEXT", &settings, &JavaOptions::parse("-Doauth.groups.claim=g"), &env);
+    let found = unsupported("SASL_PLAINTEXT", &settings, &JavaOptions::parse("-Doauth.groups.claim=$..g"), &env);
     assert!(matches!(&found[..], [a, b] if a.contains("custom.claim") && b.contains("groups.claim")), "{found:?}");
 }
 

@@ -1,7 +1,8 @@
 //! The lines of one administrative request: one for each resource.
 
+use super::PreviousOffsets;
 use crate::api::RequestContext;
-use corelog_base::ErrorCode;
+use corelog_base::{ErrorCode, TopicPartition};
 use corelog_metadata::MetadataImage;
 use corelog_security::audit::{Actor, AuditLog, Entry, Event};
 use serde_json::{Value, json};
@@ -18,6 +19,7 @@ pub struct Changes {
     pub image: Arc<MetadataImage>,
     /// The group whose offsets the request has reset.
     pub reset_group: Option<String>,
+    previous_offsets: PreviousOffsets,
     log: Option<Arc<AuditLog>>,
     actor: Actor,
     failures: u64,
@@ -25,9 +27,9 @@ pub struct Changes {
 
 impl Changes {
     /// Takes the metadata as it is now.
-    pub fn new(ctx: &RequestContext, actor: Actor) -> Self {
+    pub fn new(ctx: &RequestContext, actor: Actor, previous_offsets: PreviousOffsets) -> Self {
         let (image, log) = (ctx.shard.image(), ctx.shard.shared.audit.clone());
-        Self { api_version: ctx.api_version, image, reset_group: None, log, actor, failures: 0 }
+        Self { api_version: ctx.api_version, image, reset_group: None, previous_offsets, log, actor, failures: 0 }
     }
 
     /// One resource, with the error code that the client got for it.
@@ -55,6 +57,18 @@ impl Changes {
                 }
             }
         }
+    }
+
+    /// One partition of a group, with the offset that it had. `offset` is `None` for a deletion.
+    pub fn add_offset(&mut self, group: &str, (topic, partition): (&str, i32), offset: Option<i64>, error_code: i16) {
+        let previous = self.previous_offsets.get(&TopicPartition::new(topic, partition)).copied();
+        self.add_with("GROUP", group, error_code, || {
+            let mut details = json!({ "topic": topic, "partition": partition });
+            for (name, offset) in [("offset", offset), ("previous_offset", previous)] {
+                offset.into_iter().for_each(|offset| details[name] = offset.into());
+            }
+            details
+        });
     }
 
     /// Tells how many failures have no line.

@@ -19,6 +19,8 @@ struct Line {
     /// Operation, resource type and name.
     named: Vec<(&'static str, &'static str, String)>,
     unnamed: u64,
+    /// The client's groups, sorted.
+    groups: Vec<String>,
 }
 
 impl RequestContext {
@@ -26,7 +28,15 @@ impl RequestContext {
     pub fn audit_denial(&self, operation: &'static str, resource_type: &'static str, name: &str) {
         let Some(log) = &self.shard.shared.audit else { return };
         let mut line = self.denials.0.borrow_mut();
-        let new = || Box::new(Line { log: log.clone(), actor: self.actor(), named: Vec::new(), unnamed: 0 });
+        let new = || {
+            Box::new(Line {
+                log: log.clone(),
+                actor: self.actor(),
+                named: Vec::new(),
+                unnamed: 0,
+                groups: self.groups(),
+            })
+        };
         let line = line.get_or_insert_with(new);
         if line.named.iter().any(|it| (it.0, it.1, &*it.2) == (operation, resource_type, name)) {
             return;
@@ -47,6 +57,10 @@ impl Drop for Line {
             let others = others.iter().map(|it| json!({ "operation": it.0, "resource_type": it.1, "resource": it.2 }));
             details["others"] = others.collect();
             details["unnamed"] = self.unnamed.into();
+        }
+        if !self.groups.is_empty() {
+            details["groups"] = self.groups.iter().take(NAMED_MAX).map(String::as_str).collect();
+            details["group_count"] = self.groups.len().into();
         }
         let resource = Some((*resource_type, name.as_str()));
         self.log.record(&self.actor, Entry { event: Event::Denied, resource, result: "DENIED", details });

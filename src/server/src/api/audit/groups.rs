@@ -55,13 +55,8 @@ pub fn reset_offsets(out: &mut Changes, request: &OffsetCommitRequest, response:
     for topic in &request.topics {
         let name = image.topic_by_id(&topic.topic_id).map_or(&*topic.name, |found| &found.name);
         for it in &topic.partitions {
-            let details = || json!({ "topic": name, "partition": it.partition_index, "offset": it.committed_offset });
-            out.add_with(
-                GROUP,
-                &request.group_id,
-                codes.of((&topic.name, topic.topic_id, it.partition_index)),
-                details,
-            );
+            let code = codes.of((&topic.name, topic.topic_id, it.partition_index));
+            out.add_offset(&request.group_id, (name, it.partition_index), Some(it.committed_offset), code);
         }
     }
 }
@@ -86,8 +81,8 @@ pub fn delete_offsets(out: &mut Changes, request: &OffsetDeleteRequest, response
     let codes = partition_codes!(response.error_code, response.topics, name);
     for topic in &request.topics {
         for it in &topic.partitions {
-            let details = || json!({ "topic": &*topic.name, "partition": it.partition_index });
-            out.add_with(GROUP, &request.group_id, codes.of((&topic.name, it.partition_index)), details);
+            let partition = (&*topic.name, it.partition_index);
+            out.add_offset(&request.group_id, partition, None, codes.of(partition));
         }
     }
 }
@@ -100,9 +95,8 @@ pub fn alter_share_offsets(
     let codes = partition_codes!(response.error_code, response.responses, topic_name);
     for topic in &request.topics {
         for it in &topic.partitions {
-            let details =
-                || json!({ "topic": &*topic.topic_name, "partition": it.partition_index, "offset": it.start_offset });
-            out.add_with(GROUP, &request.group_id, codes.of((&topic.topic_name, it.partition_index)), details);
+            let partition = (&*topic.topic_name, it.partition_index);
+            out.add_offset(&request.group_id, partition, Some(it.start_offset), codes.of(partition));
         }
     }
 }

@@ -5,11 +5,13 @@ mod changes;
 mod configs;
 mod denials;
 mod groups;
+mod previous_offsets;
 mod security;
 mod topics;
 
 pub use denials::Denials;
 pub use groups::RecentCommit;
+pub use previous_offsets::PreviousOffsets;
 
 use super::table::{Api, ReplyFuture};
 use super::{Close, Reply, RequestContext, Response};
@@ -20,7 +22,7 @@ use corelog_base::local::oneshot;
 use corelog_protocol::{ApiKey, DecodeError, decode_all, decode_request};
 use corelog_ring::{runtime, stats};
 use corelog_security::audit::Actor;
-use futures_lite::future::poll_once;
+use futures_lite::future::{poll_once, zip};
 use std::rc::Rc;
 
 /// A request and response of this size together can make a thousand lines.
@@ -78,15 +80,19 @@ pub(super) fn handle(api: &Api, ctx: Rc<RequestContext>, body: Bytes) -> ReplyFu
     let Some(describe) = ctx.shard.shared.audit.as_ref().and_then(|_| describer(&ctx, &body)) else {
         return (api.handle)(ctx, body);
     };
-    let (shard, handler) = (ctx.shard.clone(), (api.handle)(ctx.clone(), body.clone()));
-    let name = api.key.name();
+    let (shard, name, handle) = (ctx.shard.clone(), api.key.name(), api.handle);
     let mut audited: ReplyFuture = Box::pin(async move {
         // The connection may authenticate again meanwhile.
         let actor = ctx.actor();
-        let reply = handler.await;
+        let (previous, reply) = match ctx.api_key {
+            ApiKey::AlterShareGroupOffsets => {
+                (previous_offsets::of_share_group(&ctx, &body).await, handle(ctx.clone(), body.clone()).await)
+            }
+            _ => zip(previous_offsets::of_group(&ctx, &body), handle(ctx.clone(), body.clone())).await,
+        };
         if let Reply::Send(Response::Memory(response)) = &reply {
             let is_large = body.len() + response.len() >= OFF_CORE_BYTES_MIN;
-            let (key, changes, response) = (ctx.api_key, Changes::new(&ctx, actor), response.clone());
+            let (key, changes, response) = (ctx.api_key, Changes::new(&ctx, actor, previous), response.clone());
             let write = move || write_lines(key, describe, changes, body, response);
             let changes = if is_large { runtime::blocking_for_requests(write).await } else { write() };
             groups::note_reset(&ctx, changes);
@@ -129,15 +135,16 @@ impl RequestContext {
     }
 
     /// Writes the lines of a request that another broker has answered for this client.
-    pub fn audit_exchange(&self, request: Bytes, response: Bytes) {
+    pub fn audit_exchange(&self, request: Bytes, response: Bytes, previous: PreviousOffsets) {
         let Some(describe) = self.shard.shared.audit.as_ref().and_then(|_| describer(self, &request)) else { return };
-        let changes = write_lines(self.api_key, describe, Changes::new(self, self.actor()), request, response);
+        let changes =
+            write_lines(self.api_key, describe, Changes::new(self, self.actor(), previous), request, response);
         groups::note_reset(self, changes);
     }
 
     /// Writes one line about a change, or about its failure with `error_code`.
     pub fn audit_change(&self, resource_type: &str, name: &str, error_code: i16, details: serde_json::Value) {
-        Changes::new(self, self.actor()).add(resource_type, name, error_code, details);
+        Changes::new(self, self.actor(), PreviousOffsets::new()).add(resource_type, name, error_code, details);
     }
 
     /// For topics that are created in the background because of this request.

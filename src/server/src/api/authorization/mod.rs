@@ -20,6 +20,7 @@ use corelog_protocol::Str;
 use corelog_security::acl::{
     AclsImage, Authorizer, CLUSTER_NAME, Operation, Requester, ResourceType, supported_operations,
 };
+use std::collections::BTreeSet;
 
 /// Completes a handler's response.
 type Amendment<R> = Box<dyn FnOnce(&RequestContext, &mut R)>;
@@ -108,6 +109,12 @@ impl RequestContext {
     pub(super) fn authorized_cluster_operations(&self) -> i32 {
         let operations = self.authorized_operations(ResourceType::Cluster, CLUSTER_NAME);
         if operations & Operation::Describe.bit() == 0 { 0 } else { operations }
+    }
+
+    /// The principals of the client's groups, sorted.
+    pub(super) fn groups(&self) -> Vec<String> {
+        let groups = self.with_authorizer(|it| BTreeSet::from_iter(it.groups().map(str::to_owned)));
+        groups.into_iter().flatten().collect()
     }
 
     /// False where every client may do everything.

@@ -33,7 +33,7 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
     if ctx.api_version >= 3 {
         let software = [&request.client_software_name, &request.client_software_version];
         *ctx.connection.software.borrow_mut() = Some(software.map(|text| ClientAttributes::shortened(text)).into());
-        ctx.connection.count_software(&ctx.shard);
+        ctx.connection.count_software(&ctx.shard.stats);
     }
     ctx.connection.throttle.incarnation_id.set(request.sender_incarnation_id);
     let mut response = answer(&ctx);

@@ -12,6 +12,8 @@ use corelog_base::local::{self, Event};
 use corelog_base::topic::is_internal;
 use corelog_base::{ErrorCode, Instant, Offset, TopicIdPartition};
 use corelog_cluster::peer::before;
+use corelog_config::topic_rules::ProtectedTopics;
+use corelog_metadata::ResourceType;
 use corelog_protocol::messages::delete_records_request::DeleteRecordsRequest;
 use corelog_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
@@ -31,13 +33,14 @@ type Answer = Result<Offset, ErrorCode>;
 pub async fn handle(ctx: &RequestContext, request: DeleteRecordsRequest) -> Result<DeleteRecordsResponse, Close> {
     let guarded = ServiceTopics::among(&ctx.shard, request.topics.iter().map(|topic| &*topic.name)).await;
     let image = ctx.shard.image();
+    let protected = ProtectedTopics::of(&image.config(ResourceType::Broker, ""));
     let mut items = Vec::new();
     let mut answers = Vec::new();
     let topics = request.topics.iter().map(|topic| (&topic.name, &topic.partitions[..]));
     let topics = by_topic(topics, |partition| partition.partition_index);
     for (name, partitions) in &topics {
         let found = image.topic_by_name(name);
-        let is_guarded = guarded.check(name, "must keep its records").is_err();
+        let is_guarded = protected.contains(name) || guarded.check(name, "must keep its records").is_err();
         for partition in partitions {
             let id = found.map(|t| TopicIdPartition { topic_id: t.id, partition: partition.partition_index });
             match id.filter(|id| image.partition(id).is_some()) {

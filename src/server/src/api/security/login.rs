@@ -107,6 +107,7 @@ impl<'a> Login<'a> {
         let lifetime_ms = session.complete(identity, self.shard.now())?;
         self.connection.principal.replace(principal);
         self.connection.account.take();
+        self.connection.note_new_names();
         self.shard.authentication.count(&self.connection.listener, event);
         Ok(lifetime_ms)
     }

@@ -5,27 +5,31 @@ use crate::api::reply::Close;
 use crate::api::service_topics::ServiceTopics;
 use crate::shard::change_metadata;
 use corelog_base::Uuid;
-use corelog_cluster::controller::delete_topics;
+use corelog_cluster::controller::{Refusal, delete_topics};
+use corelog_config::topic_rules::ProtectedTopics;
+use corelog_metadata::ResourceType;
 use corelog_protocol::Str;
 use corelog_protocol::messages::delete_topics_request::DeleteTopicsRequest;
 use corelog_protocol::messages::delete_topics_response::{DeletableTopicResult, DeleteTopicsResponse};
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, mut request: DeleteTopicsRequest) -> Result<DeleteTopicsResponse, Close> {
-    let refused = take_service_topics(ctx, &mut request).await;
+    let refused = take_guarded_topics(ctx, &mut request).await;
     let mut response = if ctx.shard.is_member() { ctx.forward(&request).await? } else { delete(ctx, request).await };
     response.responses.extend(refused);
     Ok(response)
 }
 
-async fn take_service_topics(ctx: &RequestContext, request: &mut DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
+async fn take_guarded_topics(ctx: &RequestContext, request: &mut DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
     let image = ctx.shard.image();
     let name_of = |id: &Uuid| image.topic_by_id(id).map_or("", |topic| &topic.name);
     let names = request.topics.iter().map(|topic| topic.name.as_deref().unwrap_or(name_of(&topic.topic_id)));
     let guarded = ServiceTopics::among(&ctx.shard, names.chain(request.topic_names.iter().map(|name| &**name))).await;
-    let mut refused = Vec::new();
+    let (protected, mut refused) = (ProtectedTopics::of(&image.config(ResourceType::Broker, "")), Vec::new());
     let mut is_allowed = |name: &str, topic_id| {
-        let Err(refusal) = guarded.check(name, "cannot be deleted") else { return true };
+        let violation = image.topic_by_name(name).and_then(|_| protected.check_deletion(name).err());
+        let refusal = violation.map(Refusal::by_policy).or_else(|| guarded.check(name, "cannot be deleted").err());
+        let Some(refusal) = refusal else { return true };
         let (name, error_code, error_message) = (Some(Str::from(name)), refusal.code.code(), refusal.text());
         refused.push(DeletableTopicResult { name, topic_id, error_code, error_message });
         false

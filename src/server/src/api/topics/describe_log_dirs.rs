@@ -4,17 +4,19 @@ use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::shard::local_services::node_report;
 use crate::shard::log_dir_moves::{is_cordoned, logs_in_dirs};
-use crate::shard::{LogInDir, Shard, ShardIndex, remote};
+use crate::shard::{LogInDir, Shard, ShardIndex, remote, usage};
 use bytes::Bytes;
 use corelog_base::ErrorCode;
 use corelog_base::local::join_all;
 use corelog_cluster::peer::before;
+use corelog_cluster::usage::{UsageQuery, UsageReport, UsageRow};
 use corelog_log::directories::dir::LogDir;
 use corelog_protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
 use corelog_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic, HeldLog,
 };
 use corelog_ring::{clock, fs, runtime};
+use corelog_security::acl::{Operation, ResourceType};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -61,6 +63,11 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
     }
     let held_logs = if request.include_held_logs { remote::held_logs(shard, true).await } else { Vec::new() };
     let node_report = if request.include_node_report { node_report(shard).await } else { Bytes::new() };
+    let usage = if request.usage.kinds == 0 {
+        UsageReport::default()
+    } else {
+        usage_report(ctx, request.usage.clone()).await?
+    };
     let paths = shard.shared.config.log_dirs.clone();
     let is_large = by_core.iter().map(Vec::len).sum::<usize>()
         + request.topics.iter().flatten().map(|it| 1 + it.partitions.len()).sum::<usize>()
@@ -72,9 +79,21 @@ pub async fn handle(ctx: &RequestContext, request: DescribeLogDirsRequest) -> Re
             result.topics = topics_in(path, &logs, &wanted);
         }
         let held_logs = held_logs.iter().map(describe_held).collect();
-        DescribeLogDirsResponse { results, held_logs, node_report, ..DescribeLogDirsResponse::default() }
+        DescribeLogDirsResponse { results, held_logs, node_report, usage, ..DescribeLogDirsResponse::default() }
     };
     Ok(if is_large { runtime::blocking_for_requests(list_logs).await } else { list_logs() })
+}
+
+async fn usage_report(ctx: &RequestContext, query: UsageQuery) -> Result<UsageReport, Close> {
+    let (requester, image) = (ctx.acl_requester().filter(|_| ctx.has_authorizer()), ctx.shard.image());
+    let is_visible = move |topic: &str| {
+        requester
+            .as_ref()
+            .is_none_or(|it| it.authorizer(image.acls()).allows(Operation::Describe, ResourceType::Topic, topic))
+    };
+    let report = usage::report(&ctx.shard, query, is_visible).await.map_err(|_| Close::Stopping)?;
+    ctx.charge_memory(report.rows.len() * 2 * size_of::<UsageRow>()).await?;
+    Ok(report)
 }
 
 async fn logs_by_core(shard: &Rc<Shard>) -> Vec<Vec<LogInDir>> {

@@ -4,7 +4,7 @@
 use crate::node::standalone::broker_start;
 use crate::shard::{ControllerChannel, Shard, SharedServices};
 use corelog_base::ErrorCode;
-use corelog_metadata::features::{LEADER_HANDOVER, LOG_END_REPORTS, REGISTERED};
+use corelog_metadata::features::{LEADER_HANDOVER, LOG_END_REPORTS, REGISTERED, TOPIC_RULES};
 use corelog_protocol::messages::ControllerRegistrationRequest;
 use corelog_protocol::messages::controller_registration_request::{Feature, Listener};
 use corelog_ring::runtime;
@@ -51,11 +51,12 @@ fn request(shared: &SharedServices) -> ControllerRegistrationRequest {
     // It also tells corelog's controllers from Kafka's.
     let reports = Feature { name: LOG_END_REPORTS.into(), min_supported_version: 0, max_supported_version: 1 };
     let handover = Feature { name: LEADER_HANDOVER.into(), ..reports.clone() };
+    let rules = Feature { name: TOPIC_RULES.into(), ..reports.clone() };
     ControllerRegistrationRequest {
         controller_id: start.id.0,
         incarnation_id: start.incarnation_id,
         zk_migration_ready: false,
         listeners: listeners.collect(),
-        features: features.chain([reports, handover]).collect(),
+        features: features.chain([reports, handover, rules]).collect(),
     }
 }

@@ -7,7 +7,7 @@ use corelog_config::SecurityProtocol;
 use corelog_config::replica_defaults::MIN_ISR;
 use corelog_metadata::features::{
     CRASH_DETECTION, GIVEN_MIN_ISR, LEADER_HANDOVER, LOG_END_REPORTS, METADATA_VERSION_DIRECTORIES, REGISTERED,
-    REMOTE_GENERATION, REMOTE_RESTORED,
+    REMOTE_GENERATION, REMOTE_RESTORED, TOPIC_RULES,
 };
 use corelog_metadata::{BrokerEndpoint, MetadataImage};
 use corelog_protocol::messages::BrokerRegistrationRequest;
@@ -30,6 +30,7 @@ pub fn request(shared: &SharedServices, previous_broker_epoch: i64, is_restartin
     let reports = Feature { name: LOG_END_REPORTS.into(), min_supported_version: 0, max_supported_version: 1 };
     let crashes = (!is_restarting).then(|| Feature { name: CRASH_DETECTION.into(), ..reports.clone() });
     let handover = Feature { name: LEADER_HANDOVER.into(), ..reports.clone() };
+    let rules = Feature { name: TOPIC_RULES.into(), ..reports.clone() };
     let is_restored = shared.remote_logs.get().is_some_and(|logs| logs.ownership.is_restored());
     let restored = is_restored.then(|| Feature { name: REMOTE_RESTORED.into(), ..reports.clone() });
     let level =
@@ -50,7 +51,7 @@ pub fn request(shared: &SharedServices, previous_broker_epoch: i64, is_restartin
         incarnation_id: start.incarnation_id,
         listeners: start.endpoints.iter().map(listener).collect(),
         features: features
-            .chain([reports, handover])
+            .chain([reports, handover, rules])
             .chain([crashes, generation, restored, min_isr].into_iter().flatten())
             .collect(),
         rack: start.rack.map(Into::into),

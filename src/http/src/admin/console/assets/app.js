@@ -13,6 +13,7 @@ import { overview } from './overview.js';
 import { records } from './records.js';
 import { newSchema, schemas, subject } from './schemas.js';
 import { topic, topicConfig, topics } from './topics.js';
+import { connectionList, usageByClient, usageByTopic, usageByUser } from './usage.js';
 
 /** Each page, with its entry in the navigation. */
 const PAGES = new Map([
@@ -36,10 +37,14 @@ const PAGES = new Map([
   ['transactions', [transactions, 'groups']],
   ['group', [group, 'groups']],
   ['group-config', [groupConfig, 'groups']],
+  ['usage-users', [usageByUser, 'usage-users']],
+  ['usage-clients', [usageByClient, 'usage-users']],
+  ['usage-topics', [usageByTopic, 'usage-users']],
+  ['connections', [connectionList, 'usage-users']],
   ['mqtt', [mqttClients, 'mqtt']],
   ['broker-config', [brokerConfig, 'broker-config']],
 ]);
-const SECTIONS = { '': 'Overview', topics: 'Topics', groups: 'Groups', schemas: 'Schemas', mqtt: 'MQTT', disks: 'Cluster', acls: 'Access', 'broker-config': 'Configuration' };
+const SECTIONS = { '': 'Overview', topics: 'Topics', groups: 'Groups', schemas: 'Schemas', mqtt: 'MQTT', 'usage-users': 'Usage', disks: 'Cluster', acls: 'Access', 'broker-config': 'Configuration' };
 const REFRESH_MS = 5000;
 /** Rates need a second response. */
 const FIRST_REFRESH_MS = 1000;

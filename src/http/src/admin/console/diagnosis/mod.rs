@@ -2,6 +2,7 @@
 
 pub(super) mod findings;
 pub(super) mod groups;
+mod rules;
 
 use super::Caller;
 use super::views::group_lags::{GroupLag, GroupLags};
@@ -55,6 +56,7 @@ pub(super) async fn diagnose(caller: &Caller<'_>, timeout: Duration) -> Diagnosi
             zip(nodes::examine_all(caller, deadline), health::report(&caller.console.admin)).await;
         let mut found = Vec::from_iter(of_quorum(caller, &health).into_iter().chain(findings::of_cluster(&health)));
         found.extend(of_drains(caller));
+        found.extend(of_rules(caller).await);
         if nodes.iter().any(|it| it.state == State::Unknown && it.findings.is_empty()) {
             let message = "A controller cannot ask the brokers for their state, disks and groups.";
             found.push(Finding::new(Severity::Note, "not_checked", message, "Ask a broker."));
@@ -86,6 +88,18 @@ fn of_quorum(caller: &Caller<'_>, health: &Value) -> Option<Finding> {
         let message = format!("Node {} knows no active controller, so no leader can be elected.", caller.node_id());
         Finding::new(Severity::Critical, "no_controller", message, "Start a majority of the controllers.")
     })
+}
+
+async fn of_rules(caller: &Caller<'_>) -> Vec<Finding> {
+    let (shared, permissions) = (caller.node.shared().clone(), caller.permissions.clone());
+    let voters = Vec::from_iter(caller.console.admin.cluster.latest().voters.iter().flatten().map(|it| it.id));
+    let examine = move || {
+        let mut found = rules::of_rules(&permissions, &shared.topic_defaults(permissions.image()), &voters);
+        let has_rights = shared.config.authorizer.is_some();
+        found.extend(rules::of_token_names(&shared.sasl, &shared.config.listeners).filter(|_| has_rights));
+        found
+    };
+    caller.compute(examine).await
 }
 
 /// A drain outlasts the command that began it, so an abandoned one would leave a broker empty for good.

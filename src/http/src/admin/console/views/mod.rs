@@ -26,6 +26,7 @@ mod search;
 mod topic_changes;
 mod topics;
 pub(super) mod transactions;
+pub(super) mod usage;
 mod users;
 
 pub(super) use group_lags::LagCache;
@@ -66,6 +67,7 @@ pub(super) async fn route(caller: &Caller<'_>, endpoint: &str, head: &Head, body
         "mqtt" => mqtt::list(caller, filter()?).await?,
         "mqtt-sessions" => mqtt::sessions(caller, filter()?).await?,
         "acls" => acls::list(caller, filter()?).await?,
+        "usage" => usage::list(caller, head).await?,
         "users" => users::list(caller, filter()?).await?,
         "quotas" => quotas::list(caller, filter()?).await?,
         "group" => groups::describe(caller, &name()?).await?,

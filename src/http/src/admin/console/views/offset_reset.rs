@@ -4,6 +4,7 @@ use super::form::Form;
 use super::groups::{Group, explain, read_offsets};
 use super::{Caller, Error, Head, Result, exact};
 use crate::admin::console::partitions::{EARLIEST, LATEST, offsets_at};
+use corelog_base::TopicPartition;
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::ApiKey;
 use corelog_protocol::messages::alter_share_group_offsets_request::{
@@ -13,6 +14,7 @@ use corelog_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use corelog_security::acl::Operation;
+use corelog_server::local::PreviousOffsets;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -102,18 +104,26 @@ pub(super) async fn preview(caller: &Caller<'_>, head: &Head) -> Result<Value> {
 
 /// The field `offsets` has the offsets, as strings, by topic and partition.
 pub(super) async fn apply(caller: &Caller<'_>, form: &Form) -> Result<()> {
-    let (group, mut topics) = (Group::find(caller, &form.get::<String>("name")?).await?, Vec::new());
+    let (mut group, mut topics) = (Group::find(caller, &form.get::<String>("name")?).await?, Vec::new());
     for (name, offsets) in form.json::<BTreeMap<String, BTreeMap<i32, String>>>("offsets")? {
         let parse = |(partition, offset): (i32, String)| Some((partition, offset.parse().ok().filter(|it| *it >= 0)?));
         let offsets = offsets.into_iter().map(parse).collect::<Option<_>>();
         let topic = caller.topic(ApiKey::OffsetCommit, Operation::Read, &name)?;
         topics.push((topic, offsets.ok_or(Error::invalid("An offset must be a number from 0 on."))?));
     }
+    read_offsets(caller, std::slice::from_mut(&mut group), None).await?;
     let code = match group.is_share_group() {
         true => alter_share_offsets(caller, &group, &topics).await?,
         false => commit(caller, &group, &topics).await?,
     };
     Error::check("reset the group's offsets", code, explain(code))
+}
+
+fn previous_offsets(group: &Group) -> PreviousOffsets {
+    let offsets = group.offsets.iter().flatten();
+    offsets
+        .filter_map(|it| Some((TopicPartition::new(it.topic.name.clone(), it.partition), it.progress.offset()?)))
+        .collect()
 }
 
 /// Returns the first error code.
@@ -130,7 +140,7 @@ async fn commit(caller: &Caller<'_>, group: &Group, topics: &[TopicOffsets]) -> 
     });
     let request =
         OffsetCommitRequest { group_id: group.listed.group_id.clone(), topics: topics.collect(), ..Default::default() };
-    let response = caller.change(group.coordinator, &request).await?;
+    let response = caller.replace_offsets(group.coordinator, &request, previous_offsets(group)).await?;
     Ok(response
         .topics
         .iter()
@@ -151,7 +161,7 @@ async fn alter_share_offsets(caller: &Caller<'_>, group: &Group, topics: &[Topic
         partitions: offsets.iter().map(partition).collect(),
     });
     let request = AlterShareGroupOffsetsRequest { group_id: group.listed.group_id.clone(), topics: topics.collect() };
-    let response = caller.change(group.coordinator, &request).await?;
+    let response = caller.replace_offsets(group.coordinator, &request, previous_offsets(group)).await?;
     let codes = response.responses.iter().flat_map(|it| &it.partitions).map(|it| it.error_code);
     Ok([response.error_code].into_iter().chain(codes).find(|code| *code != 0).unwrap_or(0))
 }

@@ -100,7 +100,7 @@ impl ResponseBuilder {
     pub fn add(&mut self, ctx: &RequestContext, key: &Key, fetched: &mut Fetched) {
         tracing::debug!(
             target: REQUEST,
-            partition = format_args!("{}-{}", key.topic.name(), key.partition),
+            partition = format_args!("{}-{}", topic_name(ctx, &key.topic), key.partition),
             bytes = fetched.len(),
             high_watermark = fetched.high_watermark,
             error = fetched.error.name(),
@@ -162,12 +162,26 @@ impl ResponseBuilder {
     }
 }
 
+/// The id stands for a topic that the metadata lacks.
+#[cold]
+fn topic_name(ctx: &RequestContext, topic: &TopicKey) -> String {
+    match topic {
+        TopicKey::Name(name) => name.to_string(),
+        TopicKey::Id(id) => {
+            ctx.shard.with_image(|image| image.topic_by_id(id).map_or_else(|| id.to_string(), |it| it.name.to_string()))
+        }
+    }
+}
+
 /// Counts what is answered for a partition. A topic that does not exist gets no counter: clients name what they like.
 #[inline]
 pub fn count(ctx: &RequestContext, id: Option<TopicIdPartition>, fetched: &Fetched) {
     let topic = id.filter(|_| fetched.error != ErrorCode::UnknownTopicOrPartition).map_or(Uuid::ZERO, |id| id.topic_id);
     let failed = fetched.error != ErrorCode::None;
     ctx.shard.stats.fetched.answered(topic, u64::from(fetched.len()), failed);
+    if !fetched.is_empty() {
+        ctx.connection.note_topic(topic);
+    }
 }
 
 /// Drops the batch that a quota's limit has cut: the client would discard it, and pay for it again.
