@@ -17,6 +17,8 @@ LIST_OFFSETS, CREATE_TOPICS, ALTER_REPLICA_LOG_DIRS = (2, 5), (19, 4), (34, 2)
 TIMEOUT_SECONDS = 150
 #: Those of Kafka's start script.
 JVM_FLAGS = ["-Xmx1G", "-Xms1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"]
+#: A compiler thread that ends would take its CPU time with it.
+KEEP_COMPILER_THREADS = "-XX:-UseDynamicNumberOfCompilerThreads"
 
 Figures = dict[str, float]
 
@@ -79,7 +81,7 @@ class Node(Broker):
     def program(self, corelog_words: list[str], kafka_class: str) -> list[str]:
         if self.is_corelog:
             return [str(self.contender.path), *corelog_words]
-        return ["java", *JVM_FLAGS, f"-Dlog4j2.configurationFile={LOG4J}", "-cp", f"{self.contender.path}/*", kafka_class]
+        return ["java", *JVM_FLAGS, KEEP_COMPILER_THREADS, f"-Dlog4j2.configurationFile={LOG4J}", "-cp", f"{self.contender.path}/*", kafka_class]
 
     def format(self) -> None:
         run([*self.program(["storage"], "kafka.tools.StorageTool"), "format", "-t", "ZGVmYXVsdC1iZW5jaC1pZA", "-c", self.write_properties()])

@@ -2,7 +2,7 @@
 //! these on the blocking pool.
 
 use crate::appending::flush::{sync_all, unsynced_paths};
-use crate::appending::write::{write_index_tails, write_snapshot};
+use crate::appending::prelude::{write_index_tails, write_snapshot};
 use crate::core::{Log, Unsynced};
 use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use crate::format::snapshot;

@@ -4,12 +4,12 @@
 //! Nothing is unwound or freed, so such a job must hold no lock while it parses, and only a few may panic. A stack overflow
 //! and a failed allocation are no panics: check depth and size first. A parked thread also keeps the hook from being replaced.
 
-use crate::runtime::pool::{self, Blocking};
+use crate::runtime::blocking::{Blocking, run_isolated};
 use corelog_base::services::{Failure, ServiceHealth, ServiceKind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-pub use crate::runtime::pool::Threads;
+pub use crate::runtime::blocking::Threads;
 
 /// Each keeps its thread and its memory until the process ends.
 const PANICS_MAX: usize = 8;
@@ -51,7 +51,7 @@ impl Isolation {
         let (state, panicked) = (self.0.clone(), self.0.clone());
         // Checked when it is the job's turn, because the same input may wait many times.
         let job = move || if state.failure.get().is_some() { Err(IsolationError::Disabled) } else { Ok(job()) };
-        pool::run_isolated(threads, job, move || Err(panicked.count_panic()))
+        run_isolated(threads, job, move || Err(panicked.count_panic()))
     }
 }
 

@@ -61,7 +61,7 @@ const REASONS: [(&str, &[&str]); 11] = [
     ("ReplicaDeleted", &["directories/dirs.rs", "removal/stray_evidence.rs"]),
     ("Compacted", &["recovery/found.rs", "removal/replace.rs"]),
     ("Diverged", &["removal/truncate.rs"]),
-    ("TornEnd", &["appending/write.rs", "recovery/recover.rs", "recovery/segments.rs", "removal/stray.rs"]),
+    ("TornEnd", &["appending/write_job.rs", "recovery/recover.rs", "recovery/segments.rs", "removal/stray.rs"]),
     (
         "Copied",
         &[

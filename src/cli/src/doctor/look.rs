@@ -198,9 +198,8 @@ fn file_system(report: &mut Report, area: &str, mount: &Mount) {
 
 /// Scheduler and kind of the disk; a partition's are those of its disk.
 fn block_device(report: &mut Report, area: &str, mount: &Mount, read: ReadFile) {
-    let of = |file: &str| {
-        let own = format!("/sys/dev/block/{}/queue/{file}", mount.device);
-        text(read, &own).or_else(|| text(read, &format!("/sys/dev/block/{}/../queue/{file}", mount.device)))
+    let of = |setting| {
+        corelog_ring::file::queue_setting_paths(&mount.device, setting).iter().find_map(|path| text(read, path))
     };
     let (Some(scheduler), Some(rotational)) = (of("scheduler"), of("rotational")) else { return };
     let now = chosen(&scheduler);

@@ -9,7 +9,7 @@ use super::loss::{create_placeholder, mark_damaged};
 use super::rebuild::{Checked, Cut, OFFSET_OVERFLOW, check_segment, lacks_end, load_active};
 use super::recover::{Recovery, UnrecoveredLog};
 use super::txn_rebuild;
-use crate::appending::write::write_index_tails;
+use crate::appending::prelude::write_index_tails;
 use crate::backup::unshare;
 use crate::format::epochs::Epochs;
 use crate::format::files::{CLEANED_SUFFIX, FileKind, copy_bytes};

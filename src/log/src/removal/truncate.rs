@@ -1,6 +1,6 @@
 //! Truncation. It blocks, so a log that serves hands a copy of its state to a job and takes the result back.
 
-use crate::appending::write::{write_index_tails, write_snapshot};
+use crate::appending::prelude::{write_index_tails, write_snapshot};
 use crate::backup::unshare;
 use crate::core::Log;
 use crate::format::files::{FileKind, LEADER_EPOCH_CHECKPOINT, offsets_of};

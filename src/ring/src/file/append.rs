@@ -81,9 +81,13 @@ fn are_disks_isolated() -> bool {
     is_before(&ISOLATED_UNTIL, crate::clock::mono)
 }
 
+fn is_local(kind: &FsKind) -> bool {
+    !matches!(kind, FsKind::Other(_))
+}
+
 /// For the log at the start: how the appends that the ring does not take are written on this kind of file system.
 pub fn describe_appends(kind: &FsKind) -> &'static str {
-    if Device::new(kind).is_local && !are_disks_isolated() { "pwritev on the cores" } else { "the threads of the disk" }
+    if is_local(kind) && !are_disks_isolated() { "pwritev on the cores" } else { "the threads of the disk" }
 }
 
 /// The kernel throttles a write in proportion to its size, so a watched device gets no larger one from a core.
@@ -128,7 +132,7 @@ impl Device {
     pub(super) fn new(kind: &FsKind) -> Self {
         Self {
             number: None,
-            is_local: !matches!(kind, FsKind::Other(_)),
+            is_local: is_local(kind),
             state: DiskState::default(),
             ring: RingUse::default(),
             writes_wait_for_syncs: *kind == FsKind::Ext4,

@@ -28,7 +28,7 @@ pub use disk_state::take_disk_activity;
 pub use durable::{BLOCK_BYTES, Blocks, DurableFile, DurableWriteError};
 use nix::sys::statfs;
 use recent_writes::FileTail;
-pub use ring_appends::{Append, append_in_ring, try_ring_appends};
+pub use ring_appends::{Append, append_in_ring, queue_setting_paths, try_ring_appends};
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::MetadataExt;

@@ -61,11 +61,15 @@ pub fn try_ring_appends(dir: &Path) -> bool {
     is_candidate && std::thread::scope(|scope| matches!(scope.spawn(trial).join(), Ok(Ok(true))))
 }
 
-/// On such a device an append waits for the write-back of its page. A partition of a disk has no `queue` of its own.
+/// On such a device an append waits for the write-back of its page.
 fn needs_stable_pages(device: u64) -> bool {
-    let folder = format!("/sys/dev/block/{}:{}", stat::major(device), stat::minor(device));
-    let read = |queue| std::fs::read(format!("{folder}/{queue}/stable_writes"));
-    !["queue", "../queue"].into_iter().find_map(|queue| read(queue).ok()).is_some_and(|value| value == b"0\n")
+    let paths = queue_setting_paths(&format!("{}:{}", stat::major(device), stat::minor(device)), "stable_writes");
+    paths.iter().find_map(|path| std::fs::read(path).ok()).is_none_or(|value| value != b"0\n")
+}
+
+/// Where sysfs may have a setting of the device `MAJOR:MINOR`. A partition has the settings of its disk.
+pub fn queue_setting_paths(device: &str, setting: &str) -> [String; 2] {
+    ["queue", "../queue"].map(|queue| format!("/sys/dev/block/{device}/{queue}/{setting}"))
 }
 
 /// Writes as much of each append as needs no wait, and returns these lengths. The caller writes the rest in another way, which

@@ -96,6 +96,16 @@ fn no_append_goes_to_the_rings_workers() {
 }
 
 #[test]
+fn a_write_may_have_more_parts_than_one_call_takes() {
+    on_each_backend(async || {
+        let (dir, file) = new_file();
+        let bytes = Bytes::from_iter((0..2 * crate::reactor::IOVECS_MAX + 1).map(|it| (it % 251) as u8));
+        file.write_vectored(bytes.chunks(1).map(|it| bytes.slice_ref(it)).collect(), 0).await.unwrap();
+        assert_eq!(std::fs::read(dir.path().join("f")).unwrap(), bytes);
+    });
+}
+
+#[test]
 fn a_read_past_the_end_is_short() {
     on_each_backend(async || {
         let (_dir, file) = new_file();

@@ -73,7 +73,7 @@ pub fn last_words(text: &str) {
 /// an [isolated](crate::isolation) job is logged, and the process goes on.
 pub fn report_panics() {
     std::panic::set_hook(Box::new(|info| {
-        crate::runtime::pool::park_if_isolated(|| {
+        crate::runtime::blocking::park_if_isolated(|| {
             // The message may quote input of any length.
             let panic: String = info.to_string().chars().take(PANIC_CHARS_MAX).collect();
             tracing::error!(panic, "a parser has panicked, which fails its request; please report this");

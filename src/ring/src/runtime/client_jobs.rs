@@ -3,8 +3,9 @@
 //! Invariant: a client with waiting jobs has one in the pool, and gets further ones only while half of the threads are free.
 //! So another client's job waits for at most one job of each client.
 
+use super::blocking::{Blocking, blocking_for_requests, prepare};
 use super::doorbell::RemoteWaker;
-use super::pool::{Blocking, Group, Job, blocking_for_requests, prepare};
+use super::pool::{Group, Job};
 use super::sim;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};

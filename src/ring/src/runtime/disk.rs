@@ -5,8 +5,9 @@
 //! - One disk occupies few of the ring's workers with syncs and reads. The rest go to its own threads.
 //!   An [isolated](crate::append::isolate_disks) disk occupies none.
 
+use super::blocking::{Blocking, run_on};
 use super::disk_use::note_disk_use;
-use super::pool::{Blocking, DISKS, Group, Groups, Pool, run_on};
+use super::pool::{DISKS, Group, Groups, Pool};
 use crate::sim;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -1,6 +1,7 @@
 //! One pinned thread and executor per core; tasks, timers and the blocking pool.
 
 pub(crate) mod activity;
+pub(crate) mod blocking;
 mod client_jobs;
 mod config;
 mod disk;
@@ -21,12 +22,12 @@ use crate::runtime::timer::Sleep;
 use corelog_base::Instant;
 use std::time::Duration;
 
+pub use blocking::{Blocking, blocking, blocking_for_requests, blocking_in_background};
 pub use client_jobs::{ClientKey, blocking_for_client};
 pub use config::RingConfig;
 pub use disk::Disk;
 pub use disk_use::drop_at_next_disk_use;
 pub(crate) use pool::THREADS_MAX as POOL_THREADS_MAX;
-pub use pool::{Blocking, blocking, blocking_for_requests, blocking_in_background};
 pub use task::{Task, let_others_run, spawn, spawn_background, yield_now};
 pub use threads::{Cores, block_on_test, block_on_test_with, run_auxiliary, run_cores, run_unpinned};
 #[cfg(any(test, feature = "test-support"))]

@@ -5,16 +5,12 @@
 //! the pinning of the shard that started them.
 
 use super::client_jobs::ClientJobs;
-use super::doorbell::RemoteWaker;
 use super::process::limits;
 use super::sim;
 use std::cell::Cell;
 use std::collections::VecDeque;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::task::{Context, Poll};
+use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// The threads of one pool; further jobs queue.
@@ -81,7 +77,10 @@ pub(super) struct Group {
 }
 
 /// The pools of all groups: of one [`super::Disk`], or of the process.
-pub(super) struct Groups([OnceLock<Box<Group>>; GROUPS_MAX + 1], bool);
+pub(super) struct Groups {
+    groups: [OnceLock<Box<Group>>; GROUPS_MAX + 1],
+    is_of_disk: bool,
+}
 
 /// The registered directories that are not inside an earlier one.
 pub(super) static DISKS: AtomicUsize = AtomicUsize::new(0);
@@ -91,9 +90,7 @@ thread_local! {
     /// The index of this thread's group, and the number of groups. The default is the first group.
     static GROUP: Cell<(usize, usize)> = const { Cell::new((0, 1)) };
     /// The pool that this thread belongs to.
-    static POOL: Cell<Option<&'static Pool>> = const { Cell::new(None) };
-    /// While an isolated job runs: gives its waiter another result.
-    static ON_PANIC: Cell<Option<Job>> = const { Cell::new(None) };
+    pub(super) static POOL: Cell<Option<&'static Pool>> = const { Cell::new(None) };
 }
 
 /// Makes the calling thread use the pools of shard `index` of `shards`.
@@ -131,11 +128,11 @@ impl Group {
 
 impl Groups {
     pub const fn new(is_of_disk: bool) -> Self {
-        Self([const { OnceLock::new() }; GROUPS_MAX + 1], is_of_disk)
+        Self { groups: [const { OnceLock::new() }; GROUPS_MAX + 1], is_of_disk }
     }
 
     pub fn is_busy(&self) -> bool {
-        self.0.iter().filter_map(OnceLock::get).any(|group| group.is_busy())
+        self.groups.iter().filter_map(OnceLock::get).any(|group| group.is_busy())
     }
 
     pub fn current(&self) -> &Group {
@@ -146,8 +143,8 @@ impl Groups {
     pub fn divided_by(&self, disks: usize) -> &Group {
         let (index, groups) = GROUP.get();
         let index = if index == CONTROL_GROUP { index } else { index % groups_per_disk(groups, disks) };
-        self.0[index].get_or_init(|| {
-            let pool = || Pool { is_of_disk: self.1, ..Pool::new(THREADS_MAX) };
+        self.groups[index].get_or_init(|| {
+            let pool = || Pool { is_of_disk: self.is_of_disk, ..Pool::new(THREADS_MAX) };
             let request_threads = request_threads(limits::part_of_memory(groups));
             Box::new(Group {
                 general: pool(),
@@ -187,7 +184,7 @@ impl Pool {
     }
 
     /// One for the whole process: it bounds the CPU that patterns can take.
-    fn for_patterns() -> &'static Self {
+    pub(super) fn for_patterns() -> &'static Self {
         static POOL: OnceLock<Pool> = OnceLock::new();
         POOL.get_or_init(|| Self { gives_way: true, ..Self::new(PATTERN_THREADS_MAX) })
     }
@@ -227,6 +224,12 @@ impl Pool {
             drop(state);
             self.work.notify_one();
         }
+    }
+
+    pub(super) fn replace_this_thread(&'static self) {
+        let mut state = self.lock();
+        state.threads -= 1;
+        self.wake_or_start_thread(state);
     }
 
     /// No thread can be had (the process's limit): late is better than never.
@@ -270,143 +273,12 @@ impl Pool {
     }
 }
 
-enum Outcome<T> {
-    Running(Option<RemoteWaker>),
-    Done(T),
-    Panicked,
-}
-
-/// The result of a job of the blocking pool. Dropping it does not stop the job.
-pub struct Blocking<T>(Arc<Mutex<Outcome<T>>>);
-
-/// Runs `job` on the blocking pool. May be called from any thread.
-pub fn blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_on(&Group::current().general, job)
-}
-
-/// Runs `job` on threads that give way to everything else in the process: for work that has all the time (compaction).
-pub fn blocking_in_background<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_on(&Group::current().background, job)
-}
-
-/// Runs `job`, whose cost a client chooses, on threads of their own: log I/O never queues behind it.
-pub fn blocking_for_requests<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_on(&Group::current().requests, job)
-}
-
-/// The threads that can run an [isolated](crate::isolation) job.
-#[derive(Clone, Copy, Debug)]
-pub enum Threads {
-    /// Those of [`blocking`].
-    General,
-    /// Those of [`blocking_in_background`].
-    Background,
-    /// Those of [`blocking_for_requests`].
-    Requests,
-    /// Two that give way and take no other jobs: for the patterns of clients. The caller bounds how many jobs wait.
-    Patterns,
-}
-
-/// Runs `job`. If it panics, the result is that of `on_panic`.
-pub(crate) fn run_isolated<T: Send + 'static>(
-    threads: Threads,
-    job: impl FnOnce() -> T + Send + 'static,
-    on_panic: impl FnOnce() -> T + Send + 'static,
-) -> Blocking<T> {
-    let pool = match threads {
-        Threads::General => &Group::current().general,
-        Threads::Background => &Group::current().background,
-        Threads::Requests => &Group::current().requests,
-        Threads::Patterns => Pool::for_patterns(),
-    };
-    let outcome = Arc::new(Mutex::new(Outcome::Running(None)));
-    let shared = outcome.clone();
-    run_into(pool, outcome, move || {
-        ON_PANIC.set(Some(Box::new(move || deliver(&shared, Outcome::Done(on_panic())))));
-        let value = job();
-        ON_PANIC.take();
-        value
-    })
-}
-
-/// For the panic hook, which runs before the process aborts. In an isolated job it never returns: the waiter gets its
-/// result, the pool gets another thread, and this one sleeps for good.
-pub(crate) fn park_if_isolated(log: impl FnOnce()) {
-    let Some((pool, on_panic)) = POOL.get().zip(ON_PANIC.take()) else { return };
-    log();
-    on_panic();
-    let mut state = pool.lock();
-    state.threads -= 1;
-    pool.wake_or_start_thread(state);
-    loop {
-        std::thread::park();
-    }
-}
-
-pub(super) fn run_on<T: Send + 'static>(pool: &'static Pool, job: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    run_into(pool, Arc::new(Mutex::new(Outcome::Running(None))), job)
-}
-
-fn run_into<T: Send + 'static>(
-    pool: &'static Pool,
-    outcome: Arc<Mutex<Outcome<T>>>,
-    job: impl FnOnce() -> T + Send + 'static,
-) -> Blocking<T> {
-    let shared = outcome.clone();
-    pool.submit(Box::new(move || {
-        let done = outcome_of(job);
-        let finish = move || deliver(&shared, done);
-        if sim::is_active() { sim::finish_blocking(Box::new(finish)) } else { finish() }
-    }));
-    Blocking(outcome)
-}
-
-/// Splits `job` from its result. Whoever runs it has to fire the waker that it returns.
-pub(super) fn prepare<T: Send + 'static>(
-    job: impl FnOnce() -> T + Send + 'static,
-) -> (impl FnOnce() -> Option<RemoteWaker> + Send + 'static, Blocking<T>) {
-    let outcome = Arc::new(Mutex::new(Outcome::Running(None)));
-    let shared = outcome.clone();
-    (move || store(&shared, outcome_of(job)), Blocking(outcome))
-}
-
-fn outcome_of<T>(job: impl FnOnce() -> T) -> Outcome<T> {
-    std::panic::catch_unwind(std::panic::AssertUnwindSafe(job)).map_or(Outcome::Panicked, Outcome::Done)
-}
-
-fn store<T>(outcome: &Mutex<Outcome<T>>, done: Outcome<T>) -> Option<RemoteWaker> {
-    let before = std::mem::replace(&mut *outcome.lock().unwrap_or_else(PoisonError::into_inner), done);
-    if let Outcome::Running(waker) = before { waker } else { None }
-}
-
-fn deliver<T>(outcome: &Mutex<Outcome<T>>, done: Outcome<T>) {
-    store(outcome, done).into_iter().for_each(RemoteWaker::fire);
-}
-
-impl<T> Future for Blocking<T> {
-    type Output = T;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
-        let mut outcome = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match std::mem::replace(&mut *outcome, Outcome::Running(None)) {
-            Outcome::Done(value) => Poll::Ready(value),
-            Outcome::Panicked => {
-                drop(outcome);
-                // The job's own message has been printed where it happened; the one who asked fails with it.
-                panic!("a job of the blocking pool panicked")
-            }
-            Outcome::Running(_) => {
-                *outcome = Outcome::Running(Some(RemoteWaker::new(cx)));
-                Poll::Pending
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::runtime;
+    use crate::runtime::blocking::*;
+    use std::sync::Arc;
 
     #[test]
     fn jobs_for_clients_share_two_threads_and_hold_up_no_others() {
@@ -484,7 +356,7 @@ mod tests {
                 groups.divided_by(disks);
             }
             join_group(0, 1);
-            disks * groups.0.iter().filter_map(OnceLock::get).count() * threads_per_disk_pool(8, disks)
+            disks * groups.groups.iter().filter_map(OnceLock::get).count() * threads_per_disk_pool(8, disks)
         };
         assert_eq!([1, 2, 12, 24].map(append_threads_in_all), [64, 64, 60, 24 * THREADS_MIN]);
     }

@@ -34,7 +34,19 @@ struct Batch {
     slots: Rc<DirSlots>,
     partitions: Vec<Rc<Partition>>,
     jobs: Vec<WriteJob>,
-    bytes: usize,
+    size: BatchSize,
+}
+
+struct BatchSize(usize);
+
+impl BatchSize {
+    fn add(&mut self, write_bytes: usize) {
+        self.0 += write_bytes.max(WRITE_BYTES_MIN);
+    }
+
+    fn is_full(&self) -> bool {
+        self.0 >= BATCH_BYTES_MAX
+    }
 }
 
 /// The writes that were begun and not yet submitted. [`Self::submit`] has to follow.
@@ -59,14 +71,19 @@ impl<'a, H: WriteHooks> WriteBatches<'a, H> {
         }
         let known = self.open.iter().position(|batch| Rc::ptr_eq(&batch.slots, slots));
         let at = known.unwrap_or_else(|| {
-            self.open.push(Batch { slots: slots.clone(), partitions: Vec::new(), jobs: Vec::new(), bytes: 0 });
+            self.open.push(Batch {
+                slots: slots.clone(),
+                partitions: Vec::new(),
+                jobs: Vec::new(),
+                size: BatchSize(0),
+            });
             self.open.len() - 1
         });
         let batch = &mut self.open[at];
-        batch.bytes += job.len().max(WRITE_BYTES_MIN);
+        batch.size.add(job.len());
         batch.partitions.push(partition);
         batch.jobs.push(job);
-        if batch.bytes >= BATCH_BYTES_MAX {
+        if batch.size.is_full() {
             let full = self.open.swap_remove(at);
             self.submit_batch(full);
         }
@@ -78,7 +95,7 @@ impl<'a, H: WriteHooks> WriteBatches<'a, H> {
         }
     }
 
-    fn submit_batch(&mut self, Batch { slots, partitions, mut jobs, bytes }: Batch) {
+    fn submit_batch(&mut self, Batch { slots, partitions, mut jobs, size }: Batch) {
         WriteJob::try_in_ring(&mut jobs);
         let (mut waiting, mut rest) = (Vec::new(), Vec::new());
         for (partition, job) in partitions.into_iter().zip(jobs) {
@@ -97,7 +114,7 @@ impl<'a, H: WriteHooks> WriteBatches<'a, H> {
         }
         if !rest.is_empty() {
             // A full batch is worth a fetch by itself.
-            let cohort = (bytes < BATCH_BYTES_MAX).then(|| self.hooks.cohorts().join());
+            let cohort = (!size.is_full()).then(|| self.hooks.cohorts().join());
             runtime::spawn(write_on_one_thread(self.hooks.clone(), slots, cohort, waiting, rest)).detach();
         }
     }
@@ -150,4 +167,21 @@ async fn write_on_one_thread(
         }
     }
     next.submit();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_ends_at_1_mib_or_128_writes() {
+        for (write_bytes, writes) in [(0, 128), (100, 128), (8 << 10, 128), (64 << 10, 16), (1 << 20, 1)] {
+            let mut size = BatchSize(0);
+            let full_at = (1..=1_000).find(|_| {
+                size.add(write_bytes);
+                size.is_full()
+            });
+            assert_eq!(full_at, Some(writes), "writes of {write_bytes} bytes");
+        }
+    }
 }
