@@ -1,6 +1,5 @@
 //! Who uses the cluster: what the tools and the console ask each broker, and the sum of the answers. Pure.
 
-use corelog_protocol::Str;
 use corelog_protocol::messages::DescribeLogDirsRequest;
 pub use corelog_protocol::messages::describe_log_dirs_request::UsageQuery;
 pub use corelog_protocol::messages::describe_log_dirs_response::{UsageReport, UsageRow};
@@ -11,12 +10,14 @@ use std::collections::BTreeMap;
 pub enum UsageKind {
     Connection = 1,
     User = 2,
+    /// One client id of one user.
     Client = 4,
     Topic = 8,
+    DeletedTopic = 16,
 }
 
 impl UsageKind {
-    pub const ALL: [Self; 4] = [Self::Connection, Self::User, Self::Client, Self::Topic];
+    pub const ALL: [Self; 5] = [Self::Connection, Self::User, Self::Client, Self::Topic, Self::DeletedTopic];
 
     /// In a row, and as a bit of a query's `kinds`.
     pub const fn code(self) -> i8 {
@@ -29,16 +30,7 @@ impl UsageKind {
             Self::User => "user",
             Self::Client => "client",
             Self::Topic => "topic",
-        }
-    }
-
-    /// The name of what `row` adds up.
-    pub fn key(self, row: &UsageRow) -> &Str {
-        match self {
-            Self::Connection => &row.address,
-            Self::User => &row.user,
-            Self::Client => &row.client_id,
-            Self::Topic => &row.topic,
+            Self::DeletedTopic => "deleted_topic",
         }
     }
 }
@@ -91,8 +83,9 @@ impl ClusterUsage {
         }
         let mut sums = BTreeMap::new();
         for row in rows {
-            // The user and the topic of a client stay those of its busiest broker.
-            sums.entry(kind.key(&row).clone()).and_modify(|sum| add(sum, &row)).or_insert(row);
+            // The topic of a client stays that of its busiest broker.
+            let name = if kind == UsageKind::Client { &row.client_id } else { &row.topic };
+            sums.entry((row.user.clone(), name.clone())).and_modify(|sum| add(sum, &row)).or_insert(row);
         }
         let mut rows = Vec::from_iter(sums.into_values());
         sort(&mut rows);

@@ -3,7 +3,7 @@
 use crate::codec::{Connect, Reason};
 use crate::context::{Context, LISTENER, is_secured};
 use crate::topics::{TopicIndex, covers, template_covers};
-use corelog_base::Instant;
+use corelog_base::{Instant, Uuid};
 use corelog_protocol::ApiKey;
 use corelog_ring::clock;
 use corelog_security::acl::{Operation, Requester, ResourceType};
@@ -46,6 +46,13 @@ pub struct User {
     is_exempt: bool,
     /// With the version of the quotas that they were looked up in.
     buckets: RefCell<Option<Box<(u64, ClientBuckets)>>>,
+}
+
+impl User {
+    /// It has published so many bytes to the topic.
+    pub fn note_topic(&self, topic: Uuid, bytes: usize) {
+        self.meter.note_topic(topic, bytes as u64);
+    }
 }
 
 /// Whether clients may connect without a password or certificate.

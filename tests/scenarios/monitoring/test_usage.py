@@ -70,7 +70,7 @@ def test_each_view_names_the_flood_first_whichever_broker_is_asked(cluster, floo
         assert Console(cluster[1]).log_in(user="alice", secret="alice-secret")("usage", by=by)[by][0][key] == name
     (token := cluster[1].directory / "token").write_text("corelog.admin.names.token=names")
     report = json.loads(ours("top", "--command-config", str(token), "--admin-server", f"127.0.0.1:{admin_port(cluster[1])}", "-d", "0.1", "--output", "json", script=False).out)
-    assert [report[table][0]["name"] for table in ("users", "clients", "topics_of_cluster")] == ["alice", "importer", "secret.flood"]
+    assert [report[table][0]["name"] for table in ("users", "clients", "topics_of_cluster")] == ["alice", "importer of alice", "secret.flood"]
 
 
 def test_a_caller_needs_describe_and_learns_only_its_own_topics(cluster, flood):
@@ -105,9 +105,38 @@ def test_bytes_outlast_their_connections_and_leave_out_replication(cluster):
     with mqtt.Client(cluster[1], user="carol") as device:
         device.publish("t", VALUE)
         assert len(VALUE) < by_user() - before < len(VALUE) + 100
+        wait_for(lambda: "carol" in [it["user"] for it in rows(cluster, "alice", "--topic", "mqtt")], "the device")
     report = lambda: {row["prefix"]: row for row in csv.DictReader(tool(cluster, "alice", "usage", "--csv").out.splitlines())}["a-"]
     expected = {"topics": 1, "partitions": 1, "bytes_in": 20 * len(records), "bytes_out": 0, "disk_bytes": 40 * len(records)}
     wait_for(lambda: {key: int(report()[key]) for key in expected} == expected, "the report")
+
+
+def write(cluster, user, topic, broker, records):
+    with Session(cluster[broker].sasl).plain(user) as session:
+        [answer] = session.ask(0, 9, Acks=-1, TimeoutMs=30000, TopicData=[{"Name": topic, "PartitionData": [{"Records": records}]}])["Responses"]
+        assert answer["PartitionResponses"][0]["ErrorCode"] == 0
+
+
+def test_two_users_with_one_client_id_have_a_row_each(cluster):
+    cluster.create_topic("a-shared", [[2]])
+    write(cluster, "alice", "a-shared", 2, batch([(None, VALUE)]))
+    write(cluster, "carol", "a-shared", 2, batch([(None, b"x")]))
+    sent = lambda: {it["user"]: it["bytes_in"] for it in rows(cluster, "alice", "--by", "client") if it["client_id"] == "wire"}
+    wait_for(lambda: sent().get("alice", 0) > len(VALUE) and "carol" in sent(), "both rows")
+    assert "--by client" in tool(cluster, "alice", "connections", "--topic", "a-shared").err
+
+
+def test_the_report_keeps_deleted_topics_and_leaves_out_what_the_console_reads(cluster):
+    records = batch([(None, VALUE)])
+    for broker in 1, 2:
+        cluster.create_topic(f"gone.{broker}", [[broker]])
+        write(cluster, "alice", f"gone.{broker}", broker, records)
+        assert Console(cluster[1]).log_in(user="alice", secret="alice-secret").search(f"gone.{broker}")
+    assert tool(cluster, "alice", "topics", "--delete", "--topic", "gone.2").code == 0
+    report = lambda user: {row["prefix"]: row for row in json.loads(tool(cluster, user, "usage", "--output", "json").out)["prefixes"]}
+    expected = {"topics": 1, "bytes_in": 2 * len(records), "bytes_out": 0}
+    wait_for(lambda: expected.items() <= report("alice").get("gone.", {}).items(), "the report")
+    assert "gone." not in report("bob")
 
 
 def test_a_report_without_a_broker_says_so(cluster):

@@ -126,6 +126,15 @@ def test_only_the_exact_acl_is_a_membership_and_it_reaches_open_connections(clus
     assert creates(eve, "a-member")
 
 
+@pytest.mark.parametrize("user, denied, name, more", [("any-group", "oauth:any-group", "*", {}), ("one-host", "oauth:one-host", "Group:team", {"host": "127.0.0.1"}), ("anybody", "*", "Group:closed", {})])
+def test_every_deny_of_reading_the_consumer_group_ends_a_membership(cluster, user, denied, name, more):
+    group = "closed" if denied == "*" else "team"
+    grant(cluster, of_group("closed", "All Topic"), membership(f"oauth:{user}", group))
+    assert creates(session(cluster, user), f"a-{user}")
+    grant(cluster, acl(denied, "All Group", name, permission=DENY, **more))
+    assert not creates(session(cluster, user), f"a-{user}-denied")
+
+
 def test_real_clients_write_and_read_with_a_tokens_group(cluster):
     cluster.create_topic(logins.TOPIC, [[1]])
     grant(cluster, of_group("team", "Read Group", "*"))

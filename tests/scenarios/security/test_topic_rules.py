@@ -87,6 +87,8 @@ def test_an_older_topic_can_be_moved_and_changed_and_is_named(cluster):
     assert "For the topic old that is 1" in findings(cluster[1])["topics_outside_policy"]
     assert reassign(cluster, "old", [2]) == change(cluster[1], TOPIC, "old", retention_ms=5)[0] == 0
     assert "rules_not_enforced" not in findings(cluster[1])
+    [grown] = cluster.ask(37, 3, Topics=[{"Name": "old", "Count": 2, "Assignments": None}])["Results"]
+    assert grown["ErrorCode"] == POLICY_VIOLATION and "replication.factor>=2" in grown["ErrorMessage"]
 
 
 def test_a_rule_that_cannot_be_read_or_is_for_one_broker_is_refused(cluster):
@@ -148,9 +150,11 @@ def test_a_reset_prints_and_audits_what_undoes_it(make_broker, tmp_path, tool):
     produce(broker, "t", [b"x"] * 9)
     reset = lambda *target: ours(tool, "--bootstrap-server", broker.address, "--group", "a,b", "--reset-offsets", "--execute", *target)
     eventually(lambda: (said := reset("--topic", "t", "--to-offset", "7")).code == 0 and "Error" not in said.out, "the coordinator")
-    heading, line = reset("--topic", "t", "--to-earliest").err.splitlines()
-    assert "--from-file" in heading and line == '"a,b",t,0,7'
-    (tmp_path / "undo.csv").write_text(line)
+    create_topics(broker, "new")
+    printed = reset("--topic", "t", "--topic", "new", "--to-earliest").err
+    heading, without_offset, line = printed.splitlines()
+    assert "--from-file" in heading and "--delete-offsets --topic new:0" in without_offset and line == '"a,b",t,0,7'
+    (tmp_path / "undo.csv").write_text(printed)
     assert reset("--from-file", str(tmp_path / "undo.csv")).out.split()[-1] == "7"
     audited = lambda: [(it["details"]["offset"], it["details"].get("previous_offset")) for it in audit_lines(audit_file(broker), event="changed", resource="a,b")]
-    eventually(lambda: audited()[-2:] == [(0, 7), (7, 0)], audited)
+    eventually(lambda: (0, 7) in audited() and audited()[-1] == (7, 0), audited)

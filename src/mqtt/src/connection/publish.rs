@@ -111,6 +111,7 @@ impl Connection {
         match message.as_ref().ok().filter(is_plain).and_then(|it| Some((it, publishing.topics.partition_of(it)?))) {
             Some((message, partition)) => {
                 inbound.received.extend(is_new.then_some((packet_id, None)));
+                self.user.note_topic(partition.topic_id, message.bytes());
                 let receipt = publishing.append(partition, message, self.author(), None);
                 if closes && receipt.result() == Some(Err(AppendError::Refused)) {
                     inbound.refusal = Some(Reason::QuotaExceeded);
@@ -211,6 +212,7 @@ impl Connection {
             let entry = match entry {
                 Ok(message) => {
                     let partition = publishing.topics.create_partition_of(&message).await?;
+                    partition.iter().for_each(|it| self.user.note_topic(it.topic_id, message.bytes()));
                     let is_taken = if message.retain {
                         publishing.may_retain(&message, self.publisher()).await?
                     } else {

@@ -85,12 +85,20 @@ impl<'a> Authorizer<'a> {
     }
 
     /// The principals of the client's groups: those of its token, then the stored ones.
-    pub fn groups(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.principal.groups().chain(self.acls.stored_groups(self.principal.as_str()))
+    pub fn groups(&self) -> impl Iterator<Item = &'a str> {
+        let stored = self.acls.stored_groups(self.principal.as_str()).filter(|group| !self.is_membership_denied(group));
+        self.principal.groups().chain(stored)
     }
 
     fn is_member(&self, group: &str) -> bool {
-        self.principal.has_group(group) || self.acls.is_member(self.principal.as_str(), group)
+        self.principal.has_group(group)
+            || self.acls.is_member(self.principal.as_str(), group) && !self.is_membership_denied(group)
+    }
+
+    /// A stored membership is the right to read a consumer group, so every DENY of that right ends it.
+    fn is_membership_denied(&self, group: &str) -> bool {
+        let grants = union(self.patterns(ResourceType::Group).flat_map(|patterns| patterns.matching(group)));
+        expand_all(grants.denied) & Operation::Read.bit() != 0
     }
 
     fn patterns(&self, resource_type: ResourceType) -> impl Iterator<Item = &'a Patterns<Grants>> {

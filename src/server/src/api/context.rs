@@ -174,8 +174,8 @@ impl ConnectionInfo {
 
     /// It has written or read records of this topic.
     #[inline]
-    pub(super) fn note_topic(&self, topic: Uuid) {
-        self.meter.iter().for_each(|meter| meter.note_topic(topic));
+    pub(super) fn note_topic(&self, topic: Uuid, bytes: u64) {
+        self.meter.iter().for_each(|meter| meter.note_topic(topic, bytes));
     }
 
     /// `in_frame` in memory of its own, so that a waiting request does not keep its frame for the client id.

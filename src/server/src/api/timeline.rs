@@ -18,11 +18,13 @@ const NEVER: Instant = Instant(u64::MAX);
 pub struct Marks {
     waits_since: Cell<Instant>,
     is_follower_fetch: Cell<bool>,
+    /// A node's console looks at records. That is not the topic's traffic.
+    pub(super) is_inspection: Cell<bool>,
 }
 
 impl Default for Marks {
     fn default() -> Self {
-        Self { waits_since: Cell::new(NEVER), is_follower_fetch: Cell::new(false) }
+        Self { waits_since: Cell::new(NEVER), is_follower_fetch: Cell::new(false), is_inspection: Cell::new(false) }
     }
 }
 

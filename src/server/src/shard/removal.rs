@@ -55,6 +55,7 @@ pub(super) async fn remove(
 ) {
     let mut by_dir = BTreeMap::<_, Vec<_>>::new();
     for (id, name) in replicas {
+        let name_of_topic = name.topic.clone();
         if shard.replicas.is_offline(&id) || shard.replicas.open().contains_key(&id) {
             // A move also waits for its target disk, which must not hold up the other logs of this one.
             let moving_to = shard.log_dir_mover.move_of(&id).map(|moving| moving.target);
@@ -71,7 +72,7 @@ pub(super) async fn remove(
             });
         }
         if shard.borrow_image().topic_by_id(&id.topic_id).is_none() {
-            shard.stats.produced.forget(id.topic_id);
+            shard.shared.ledger.keep_deleted_topic(&shard.stats, id.topic_id, &name_of_topic);
         }
     }
     if by_dir.is_empty() {

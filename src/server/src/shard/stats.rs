@@ -257,6 +257,11 @@ impl<T: Counted> ByTopic<T> {
         }
     }
 
+    /// Forgets a deleted topic.
+    pub fn take(&self, topic: Uuid) -> T {
+        self.by_topic.borrow_mut().remove(&topic).unwrap_or_default()
+    }
+
     /// By topic; topics for which `exists` says no are forgotten.
     pub fn by_topic(&self, exists: impl Fn(&Uuid) -> bool) -> Vec<(Uuid, T)> {
         let mut by_topic = self.by_topic.borrow_mut();
@@ -306,11 +311,6 @@ impl ProducedTable {
         let counts = &partition.counts;
         let (produces, bytes, records) = (counts.produces.get(), counts.bytes.get(), counts.records.get());
         self.count(partition.id.topic_id, Produces { produces, bytes, records, failed: 0 });
-    }
-
-    /// Forgets a deleted topic.
-    pub fn forget(&self, topic: Uuid) {
-        self.by_topic.borrow_mut().remove(&topic);
     }
 }
 

@@ -45,6 +45,8 @@ pub fn parse(text: &str, only_group: Option<&str>) -> Result<BTreeMap<String, Of
         while fields.pop_if(|field| field.is_empty()).is_some() {}
         let (group, topic, partition, offset) = match (&fields[..], only_group) {
             ([], _) => continue,
+            // A comment has one field, because a group's name can begin with `#`.
+            ([comment], _) if comment.starts_with('#') => continue,
             (&[topic, partition, offset], Some(group)) => (group, topic, partition, offset),
             (&[_, topic, partition, offset], _) => (
                 group_of(&record[0], raw).ok_or_else(|| invalid("text outside the group's quotes"))?,
@@ -87,6 +89,7 @@ mod tests {
             ("t,0,5\n\"u\",1,6", Some("g"), &["g|t-0|5", "g|u-1|6"][..]),
             ("t, 0, 5,,\r\n\r\n,,,\r\n \"u\" ,\"1\",\"6\"\r", Some("g"), &["g|t-0|5", "g|u-1|6"]),
             (" \" g\" ,t,0,5\n\"h\" ,t,0,6\n i ,t,0,7", None, &[" g|t-0|5", "h|t-0|6", "i|t-0|7"]),
+            ("# a comment\n#g,t,0,5", None, &["#g|t-0|5"]),
             ("\"g,t\",0,5\n", Some("g"), &["g|g,t-0|5"]),
             ("\"a,\"\"b\"\"\",t,0,5\nc\"d,t,0,6\n", None, &["a,\"b\"|t-0|5", "c\"d|t-0|6"]),
         ] {

@@ -163,7 +163,7 @@ impl Report {
         self.tables.push(Table { definition: USERS, rows: usage.user.iter().map(|it| sender(&it.user, it)).collect() });
         self.tables.push(Table {
             definition: CLIENTS,
-            rows: usage.client.iter().map(|it| sender(&it.client_id, it)).collect(),
+            rows: usage.client.iter().map(|it| sender(&format!("{} of {}", it.client_id, it.user), it)).collect(),
         });
     }
 

@@ -43,11 +43,11 @@ fn prefix_of<'a>(topic: &'a str, given: &'a [String]) -> &'a str {
     topic.find(['.', '-', '_']).map_or(topic, |at| &topic[..=at])
 }
 
-fn by_prefix<'a>(topics: &'a [UsageRow], given: &'a [String]) -> BTreeMap<&'a str, [i64; 6]> {
+fn by_prefix<'a>(topics: impl Iterator<Item = &'a UsageRow>, given: &'a [String]) -> BTreeMap<&'a str, [i64; 6]> {
     let mut sums = BTreeMap::from_iter(given.iter().map(|prefix| (&**prefix, (0, UsageRow::default()))));
     for topic in topics {
         let (count, sum) = sums.entry(prefix_of(&topic.topic, given)).or_default();
-        *count += 1;
+        *count += i64::from(topic.kind == UsageKind::Topic.code());
         add(sum, topic);
     }
     let values = |(count, it): (i64, UsageRow)| {
@@ -57,10 +57,12 @@ fn by_prefix<'a>(topics: &'a [UsageRow], given: &'a [String]) -> BTreeMap<&'a st
 }
 
 fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError> {
-    let query = UsageQuery { kinds: UsageKind::Topic.code(), rows_max: i32::MAX, ..UsageQuery::default() };
+    let kinds = [UsageKind::Topic, UsageKind::DeletedTopic];
+    let query =
+        UsageQuery { kinds: kinds.map(UsageKind::code).iter().sum(), rows_max: i32::MAX, ..UsageQuery::default() };
     let usage = collect(&arguments.connect, query)?;
-    let (topics, since) = (usage.rows(UsageKind::Topic), TimestampMs(usage.counted_since_ms).utc());
-    let (rows, is_complete) = (by_prefix(&topics, &arguments.prefix), usage.gaps.is_empty());
+    let (topics, since) = (kinds.map(|kind| usage.rows(kind)), TimestampMs(usage.counted_since_ms).utc());
+    let (rows, is_complete) = (by_prefix(topics.iter().flatten(), &arguments.prefix), usage.gaps.is_empty());
     if arguments.connect.json() {
         let row = |(prefix, values): (&str, [i64; 6])| {
             Json::Object(

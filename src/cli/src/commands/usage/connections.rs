@@ -33,7 +33,7 @@ struct Arguments {
     /// Only the connections with this client id
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
-    /// Only the connections that have last written or read this topic
+    /// Only the connections whose recent records are mostly of this topic
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
     /// How many rows to print
@@ -108,6 +108,10 @@ fn run(arguments: &Arguments, streams: &mut Streams<'_>) -> Result<(), ToolError
     if is_cut {
         streams.document().flush()?;
         writeln!(streams.err, "These are the {} busiest. --rows shows more.", rows.len())?;
+    }
+    if rows.is_empty() && !topic.is_empty() {
+        streams.document().flush()?;
+        writeln!(streams.err, "No open connection mostly uses {topic}. --by client also shows closed connections.")?;
     }
     report_gaps(&usage, streams)
 }

@@ -72,10 +72,13 @@ fn add(
     if additional as usize > RECORDS_PER_REQUEST_MAX {
         return Err(Refusal::too_many_records());
     }
-    let shape = |count: i32| TopicShape { partitions: Some(count as usize), ..TopicShape::default() };
-    policy.check_change(&topic.name, shape(present), shape(request.count)).map_err(Refusal::by_policy)?;
     let first = topic.partitions.values().next();
     let factor = first.map_or(1, |first| first.replicas.len().saturating_sub(first.removing_replicas.len()));
+    // New partitions need the policy's replicas, even if the topic is older than its rule.
+    let shape = |count: i32, replicas| TopicShape { partitions: Some(count as usize), replicas, values: None };
+    policy
+        .check_change(&topic.name, shape(present, None), shape(request.count, Some(factor)))
+        .map_err(Refusal::by_policy)?;
     // The history that a recovery has lost may have had these partitions, in the first epochs.
     let leader_epoch = first.map(|it| it.leader_epoch).filter(|epoch| epoch.0 >= recovery::EPOCH_STEP);
     let version = image.metadata_version();

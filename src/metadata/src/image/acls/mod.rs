@@ -109,11 +109,11 @@ impl AclsImage {
 
     /// Whether `user` is a stored member of the group with this principal. That is an ALLOW of READ on the consumer group of
     /// that very name, for that very user, from every host. Apache Kafka keeps such an ACL, and its tools manage it.
+    /// The authorizer applies the DENYs.
     pub fn is_member(&self, user: &str, group: &str) -> bool {
         let index = self.by_type[slot(ResourceType::Group)].by_principal.get(user.as_bytes());
         let grants = index.filter(|_| user != EVERYONE).and_then(|index| index.any_host.literal(group));
-        let (read, all) = (Operation::Read.bit(), Operation::All.bit());
-        grants.is_some_and(|it| it.allowed & read != 0 && it.denied & (read | all) == 0)
+        grants.is_some_and(|it| it.allowed & Operation::Read.bit() != 0)
     }
 
     /// The principals of the groups of which `user` is a stored member.

@@ -234,9 +234,7 @@ pub(super) async fn append(
     mut outcomes: Vec<Option<AppendOutcome>>,
 ) -> Vec<AppendOutcome> {
     ctx.connection.traffic.produces(&ctx.shard, &items);
-    if let Some(largest) = items.iter().max_by_key(|item| item.ask.records.len()) {
-        ctx.connection.note_topic(largest.id.topic_id);
-    }
+    items.iter().for_each(|item| ctx.connection.note_topic(item.id.topic_id, item.ask.records.len() as u64));
     if ctx.shard.placement.locations.is_any_moving(items.iter().map(|item| item.id)) {
         // The router waits for the move, and later requests must not overtake this one.
         ctx.connection.holds_up.set(true);

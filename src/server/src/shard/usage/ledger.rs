@@ -1,9 +1,11 @@
-//! The node's sums by user and by client id.
+//! The node's sums by user, by client, and of deleted topics.
 
 use super::Counts;
 use super::meter::Names;
+use crate::shard::ShardStats;
 use corelog_base::{TimestampMs, Uuid};
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A table with so many accounts shrinks to half. It forgets those that have been without a connection for longest.
@@ -17,24 +19,28 @@ pub struct Ledger {
 
 #[derive(Default)]
 pub(super) struct Tables {
-    users: Table,
-    clients: Table,
+    users: Table<Arc<str>>,
+    clients: Table<ClientKey>,
+    /// By name. A report by prefix must not shrink when a team deletes a topic.
+    deleted_topics: Table<Arc<str>>,
 }
 
-/// The sums of one user or client id since the start of the node.
+/// The user and the client id, because many users keep their library's default id.
+pub(super) type ClientKey = (Arc<str>, Arc<str>);
+
+/// The sums of one user or client since the start of the node.
 #[derive(Clone, Debug, Default)]
 pub struct Account {
     pub counts: Counts,
     pub connections: usize,
     /// Of the connection that added the most recently.
-    pub user: Arc<str>,
     pub topic: Uuid,
     used_at: u64,
 }
 
 #[derive(Default)]
-struct Table {
-    accounts: HashMap<Arc<str>, Account>,
+struct Table<K> {
+    accounts: HashMap<K, Account>,
     /// Orders the uses.
     clock: u64,
     /// Accounts with connections stay, so the next eviction waits until the table has doubled.
@@ -54,31 +60,45 @@ impl Ledger {
         self.lock().users.copy()
     }
 
-    pub(super) fn clients(&self) -> Vec<(Arc<str>, Account)> {
+    pub(super) fn clients(&self) -> Vec<(ClientKey, Account)> {
         self.lock().clients.copy()
+    }
+
+    pub(super) fn deleted_topics(&self) -> Vec<(Arc<str>, Account)> {
+        self.lock().deleted_topics.copy()
+    }
+
+    /// Takes over what one core has counted for a topic that is deleted.
+    pub fn keep_deleted_topic(&self, stats: &ShardStats, id: Uuid, name: &Arc<str>) {
+        let counts =
+            Counts { requests: 0, bytes_in: stats.produced.take(id).bytes, bytes_out: stats.fetched.take(id).bytes };
+        if counts != Counts::default() {
+            let mut tables = self.lock();
+            let account = tables.deleted_topics.account(name.clone());
+            account.counts = account.counts.plus(counts);
+        }
     }
 }
 
 impl Tables {
     /// `connections` is 1 for a connection that begins, and -1 for one that ends.
     pub fn add(&mut self, names: &Names, counts: Counts, topic: Uuid, connections: isize) {
-        for (table, name) in [(&mut self.users, &names.user), (&mut self.clients, &names.client_account)] {
-            let account = table.account(name);
+        let client = (names.user.clone(), names.client_account.clone());
+        for account in [self.users.account(names.user.clone()), self.clients.account(client)] {
             account.counts = account.counts.plus(counts);
             account.connections = account.connections.saturating_add_signed(connections);
-            account.user.clone_from(&names.user);
             account.topic = if topic.is_zero() { account.topic } else { topic };
         }
     }
 }
 
-impl Table {
-    fn account(&mut self, name: &Arc<str>) -> &mut Account {
+impl<K: Clone + Eq + Hash> Table<K> {
+    fn account(&mut self, name: K) -> &mut Account {
         if self.accounts.len() >= ACCOUNTS_MAX.max(2 * self.len_after_eviction) {
             self.evict();
         }
         self.clock += 1;
-        let account = self.accounts.entry(name.clone()).or_default();
+        let account = self.accounts.entry(name).or_default();
         account.used_at = self.clock;
         account
     }
@@ -91,7 +111,7 @@ impl Table {
         self.len_after_eviction = self.accounts.len();
     }
 
-    fn copy(&self) -> Vec<(Arc<str>, Account)> {
+    fn copy(&self) -> Vec<(K, Account)> {
         self.accounts.iter().map(|(name, account)| (name.clone(), account.clone())).collect()
     }
 }
@@ -109,7 +129,7 @@ mod tests {
             add(&n.to_string(), 0);
             add("busy", 0);
         }
-        let clients = HashMap::<_, _>::from_iter(ledger.clients());
+        let clients = HashMap::<_, _>::from_iter(ledger.clients().into_iter().map(|((_, id), it)| (id, it)));
         assert!(clients.len() <= ACCOUNTS_MAX && clients["connected"].connections == 1);
         assert_eq!(clients["busy"].counts.requests, 3 * ACCOUNTS_MAX as u64);
         assert_eq!(ledger.users()[0].1.counts.requests, 1 + 6 * ACCOUNTS_MAX as u64);

@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 /// Clients choose their names.
 const NAME_BYTES_MAX: usize = 256;
+/// A connection that turns to another topic shows it after at most so many bytes.
+const TOPIC_LEAD_BYTES_MAX: u64 = 1 << 20;
 const METERS_PER_TURN: usize = 512;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,7 +73,7 @@ pub(super) struct ConnectionUsage {
     /// `None` until it has logged in and sent a request, so that strangers open no account.
     pub names: Option<Names>,
     pub counts: Counts,
-    /// The last that it has written or read.
+    /// The topic of most of its recent bytes.
     pub topic: Uuid,
 }
 
@@ -80,6 +82,8 @@ pub struct MeterState {
     usage: ConnectionUsage,
     /// The part of the counts that the ledger has, or must not get.
     settled: Counts,
+    /// By how many bytes its topic is ahead of all others together.
+    topic_lead: u64,
     ledger: Arc<Ledger>,
 }
 
@@ -87,7 +91,7 @@ impl MeterState {
     pub fn new(ledger: &Arc<Ledger>, listener: Arc<str>, peer: SocketAddr, opened: Instant) -> Self {
         let usage =
             ConnectionUsage { listener, peer, opened, names: None, counts: Counts::default(), topic: Uuid::ZERO };
-        Self { usage, settled: Counts::default(), ledger: ledger.clone() }
+        Self { usage, settled: Counts::default(), topic_lead: 0, ledger: ledger.clone() }
     }
 
     fn settle(&mut self, tables: &mut Tables, connections: isize) {
@@ -134,9 +138,14 @@ impl Meter {
         self.with_state(|state| state.settled = state.settled.plus(counts));
     }
 
+    /// A majority vote by bytes, which needs no table of topics.
     #[inline]
-    pub fn note_topic(&self, topic: Uuid) {
-        self.with_state(|state| state.usage.topic = topic);
+    pub fn note_topic(&self, topic: Uuid, bytes: u64) {
+        self.with_state(|MeterState { usage, topic_lead, .. }| {
+            let lead = if usage.topic == topic { *topic_lead + bytes } else { topic_lead.abs_diff(bytes) };
+            usage.topic = if bytes > *topic_lead { topic } else { usage.topic };
+            *topic_lead = lead.min(TOPIC_LEAD_BYTES_MAX);
+        });
     }
 
     /// What it has counted under other names stays theirs.
@@ -219,6 +228,19 @@ mod tests {
     use rand::prelude::*;
 
     #[test]
+    fn a_connection_shows_the_topic_of_most_of_its_recent_bytes() {
+        let ledger = Arc::new(Ledger::new(corelog_base::TimestampMs(0)));
+        let meter = Meters::default().add(MeterState::new(&ledger, "L".into(), ([0; 4], 0).into(), Instant(0)));
+        let (flooded, quiet) = (Uuid([1; 16]), Uuid([2; 16]));
+        let topic_after = |topic, bytes| {
+            meter.note_topic(topic, bytes);
+            meter.state.borrow().as_ref().unwrap().usage.topic
+        };
+        assert!((0..1000).all(|_| [topic_after(flooded, 20_000), topic_after(quiet, 20)] == [flooded; 2]));
+        assert_eq!(topic_after(quiet, TOPIC_LEAD_BYTES_MAX), quiet);
+    }
+
+    #[test]
     fn each_byte_of_a_client_reaches_the_ledger_once() {
         let mut random = StdRng::seed_from_u64(corelog_base::test_support::seed());
         let (ledger, cores) =
@@ -243,7 +265,7 @@ mod tests {
             assert_eq!(ledger.users().iter().map(|it| it.1.connections).sum::<usize>(), open.len());
         }
         open.clear();
-        for table in [ledger.users(), ledger.clients()] {
+        for table in [ledger.users(), ledger.clients().into_iter().map(|((_, id), it)| (id, it)).collect()] {
             assert_eq!(table.iter().map(|it| it.1.counts.bytes_in).sum::<u64>(), sent);
             assert!(table.iter().all(|it| it.0.len() <= NAME_BYTES_MAX));
         }

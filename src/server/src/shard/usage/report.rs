@@ -8,8 +8,8 @@ use corelog_base::{IdMap, Uuid};
 use corelog_cluster::usage::{UsageKind, UsageQuery, UsageReport, UsageRow, sort};
 use corelog_protocol::Str;
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Of one kind. Only topics may be more, because a report by prefix needs them all.
@@ -51,6 +51,7 @@ pub(super) fn between<'a>(
     after: &'a Sample,
     query: &UsageQuery,
     topic_name: TopicName<'a>,
+    is_visible: &dyn Fn(&str) -> bool,
     remote_bytes: &IdMap<Uuid, u64>,
 ) -> UsageReport {
     let interval = Interval { before, after, length: after.at.since(before.at), topic_name };
@@ -58,9 +59,18 @@ pub(super) fn between<'a>(
     for kind in UsageKind::ALL.into_iter().filter(|kind| query.kinds & kind.code() != 0) {
         let mut rows = match kind {
             UsageKind::Connection => interval.connections(),
-            UsageKind::User => interval.accounts(&before.users, &after.users, kind),
-            UsageKind::Client => interval.accounts(&before.clients, &after.clients, kind),
+            UsageKind::User => interval.accounts(&before.users, &after.users, |user, _| UsageRow {
+                user: (**user).into(),
+                ..UsageRow::default()
+            }),
+            UsageKind::Client => interval.accounts(&before.clients, &after.clients, |(user, id), account| UsageRow {
+                user: (**user).into(),
+                client_id: (**id).into(),
+                topic: interval.topic(account.topic),
+                ..UsageRow::default()
+            }),
             UsageKind::Topic => interval.topics(remote_bytes),
+            UsageKind::DeletedTopic => interval.deleted_topics(is_visible),
         };
         let passes = |wanted: &Str, value: &Str| wanted.is_empty() || wanted == value;
         rows.retain(|it| {
@@ -115,21 +125,33 @@ impl Interval<'_> {
         after.into_iter().map(describe).collect()
     }
 
-    fn accounts(
+    /// `names` gives a row with only an account's user, client id and topic.
+    fn accounts<K: Eq + Hash>(
         &self,
-        before: &[(Arc<str>, Account)],
-        after: &[(Arc<str>, Account)],
-        kind: UsageKind,
+        before: &[(K, Account)],
+        after: &[(K, Account)],
+        names: impl Fn(&K, &Account) -> UsageRow,
     ) -> Vec<UsageRow> {
-        let before = HashMap::<_, _>::from_iter(before.iter().map(|(name, it)| (name, it.counts)));
-        let describe = |(name, account): &(Arc<str>, Account)| UsageRow {
-            user: (*account.user).into(),
-            client_id: if kind == UsageKind::Client { (**name).into() } else { Str::default() },
-            topic: if kind == UsageKind::Client { self.topic(account.topic) } else { Str::default() },
-            connections: account.connections as i32,
-            ..row(account.counts, before.get(name).copied(), self.length)
+        let before = HashMap::<_, _>::from_iter(before.iter().map(|(key, it)| (key, it.counts)));
+        let describe = |(key, account): &(K, Account)| {
+            let UsageRow { user, client_id, topic, .. } = names(key, account);
+            let connections = account.connections as i32;
+            UsageRow {
+                user,
+                client_id,
+                topic,
+                connections,
+                ..row(account.counts, before.get(key).copied(), self.length)
+            }
         };
         after.iter().map(describe).collect()
+    }
+
+    fn deleted_topics(&self, is_visible: &dyn Fn(&str) -> bool) -> Vec<UsageRow> {
+        let visible = self.after.deleted_topics.iter().filter(|(name, _)| is_visible(name));
+        visible
+            .map(|(name, it)| UsageRow { topic: (**name).into(), ..row(it.counts, Some(it.counts), self.length) })
+            .collect()
     }
 
     fn topics(&self, remote_bytes: &IdMap<Uuid, u64>) -> Vec<UsageRow> {
@@ -175,7 +197,7 @@ mod tests {
         let (before, after) = (sample(8, |_| 5), sample(10, |port| if port == 9999 { 205 } else { 5 }));
         let ask = |topic: &str, name: Option<&'static str>| {
             let query = UsageQuery { kinds: 1, rows_max: i32::MAX, topic: topic.into(), ..UsageQuery::default() };
-            between(&before, &after, &query, &move |_| name, &IdMap::default())
+            between(&before, &after, &query, &move |_| name, &|_| true, &IdMap::default())
         };
         let report = ask("", None);
         assert_eq!((report.rows.len(), report.left_out), (ROWS_MAX, 1));

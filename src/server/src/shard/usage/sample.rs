@@ -1,5 +1,6 @@
 //! Samples of all counters. However many ask, the cores are asked at most once in [`INTERVAL_MIN`].
 
+use super::ledger::ClientKey;
 use super::meter::ConnectionUsage;
 use super::report::{self, TopicUsage};
 use super::{Account, Counts};
@@ -24,9 +25,10 @@ pub(super) struct Sample {
     pub at: Instant,
     pub connections: Vec<ConnectionUsage>,
     pub users: Vec<(Arc<str>, Account)>,
-    pub clients: Vec<(Arc<str>, Account)>,
+    pub clients: Vec<(ClientKey, Account)>,
     /// A topic has an entry from each core that knows it.
     pub topics: Vec<(Uuid, TopicUsage)>,
+    pub deleted_topics: Vec<(Arc<str>, Account)>,
 }
 
 /// On the first core.
@@ -70,7 +72,9 @@ pub async fn report(
                 all.connections.append(&mut of_core.connections);
                 all.topics.append(&mut of_core.topics);
             }
-            Arc::new(Sample { at, users: first.shared.ledger.users(), clients: first.shared.ledger.clients(), ..all })
+            let ledger = &first.shared.ledger;
+            let (users, clients, deleted_topics) = (ledger.users(), ledger.clients(), ledger.deleted_topics());
+            Arc::new(Sample { at, users, clients, deleted_topics, ..all })
         };
         first.usage_sampler.recent(sample).await
     });
@@ -79,7 +83,7 @@ pub async fn report(
     let describe = move || {
         let name = |id: Uuid| image.topic_by_id(&id).map(|topic| &*topic.name).filter(|name| is_visible(name));
         let remote_bytes = remote.into_iter().map(|(id, topic)| (id, topic.sizes.bytes)).collect();
-        let report = report::between(&samples[0], &samples[1], &query, &name, &remote_bytes);
+        let report = report::between(&samples[0], &samples[1], &query, &name, &is_visible, &remote_bytes);
         UsageReport { started_ms: shared.ledger.started.0, ..report }
     };
     Ok(runtime::blocking_for_requests(describe).await)

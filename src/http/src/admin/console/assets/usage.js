@@ -31,8 +31,8 @@ export const usageByUser = () =>
 
 export const usageByClient = () => usagePage('usage-clients', 'client', [
   ['client_id', 'Client id', 'text', toConnections('client')],
-  ['user', 'Last user', 'text.wide', toConnections('user')],
-  ['topic', 'Last topic', 'text.wide', toConnections('topic')],
+  ['user', 'User', 'text.wide', toConnections('user')],
+  ['topic', 'Main topic', 'text.wide', toConnections('topic')],
   CONNECTION_COUNT, REQUEST_RATE, ...USAGE_RATES,
 ]);
 
@@ -44,7 +44,7 @@ export const connectionList = (_, { user, client, topic }) => usagePage('connect
   ['client_id', 'Client id', 'text', visible],
   ['peer', 'Address', 'wide'],
   ['broker', 'Broker', 'number.wide'],
-  ['topic', 'Last topic', 'text.wide'],
+  ['topic', 'Main topic', 'text.wide'],
   ['age_ms', 'Age', 'number.wide', duration],
   REQUEST_RATE, ...USAGE_RATES,
 ], { user, client, topic });

@@ -15,6 +15,8 @@ use corelog_security::acl::Operation;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Kafka's replica id. The leader does not count such a fetch of a node as the topic's traffic.
+const DEBUGGING_CONSUMER: i32 = -2;
 /// A larger batch still comes whole.
 const FETCH_BYTES: i32 = 256 << 10;
 /// Compaction can leave long runs of empty batches.
@@ -104,7 +106,9 @@ impl<'a> Reader<'a> {
     pub async fn fetch(&self, offset: i64, bytes_max: i32, is_read_committed: bool) -> Result<(Fetched, i32)> {
         let options = FetchOptions { wait: FETCH_WAIT, is_read_committed, ..FetchOptions::of_bytes(bytes_max) };
         let Leader { id, topic, broker, .. } = &self.leader;
-        let response = self.caller.read(*broker, &fetch_request(&[(&self.leader, Offset(offset))], options)).await?;
+        let mut request = fetch_request(&[(&self.leader, Offset(offset))], options);
+        request.replica_state.replica_id = DEBUGGING_CONSUMER;
+        let response = self.caller.read(*broker, &request).await?;
         let throttle_time_ms = response.throttle_time_ms;
         let fetched = Fetched::only(response).or_else(|error| {
             let action = format!("read {topic}-{}{}", id.partition, self.caller.via(*broker));

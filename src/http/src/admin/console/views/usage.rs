@@ -57,7 +57,7 @@ pub(in crate::admin::console) async fn of_cluster(
             // Other brokers were asked with this one's rights.
             let is_visible = |row: &UsageRow| !row.topic.is_empty() && permissions.describe_topic(&row.topic);
             let mut rows = usage.rows(kind);
-            rows.retain(|row| kind != UsageKind::Topic || is_visible(row));
+            rows.retain(|row| !matches!(kind, UsageKind::Topic | UsageKind::DeletedTopic) || is_visible(row));
             is_cut |= rows.len() > ROWS_MAX;
             view[kind.name()] = rows.iter().take(ROWS_MAX).map(|row| describe(row, is_visible(row))).collect();
         }

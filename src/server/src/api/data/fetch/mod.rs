@@ -13,7 +13,7 @@ use crate::api::RequestContext;
 use crate::api::limits::ELEMENT_BYTES;
 use crate::api::reply::{Close, Reply};
 use crate::api::throttle::FetchAllowance;
-use crate::partition::Reader;
+use crate::partition::{DEBUGGING_REPLICA, Reader};
 use crate::shard::fetch_session::{NO_SESSION, SessionError};
 use crate::shard::repair::repair_addressee;
 use bytes::Bytes;
@@ -46,6 +46,9 @@ pub async fn handle(ctx: Rc<RequestContext>, body: Bytes) -> Reply {
         && access::may_replicate(&ctx)
     {
         return Box::pin(repair::handle(&ctx, request, addressee)).await;
+    }
+    if request.replica_state.replica_id == DEBUGGING_REPLICA.0 {
+        ctx.marks.is_inspection.set(ctx.connection.meter.is_none() || ctx.has_broker_proof());
     }
     let other_core = || ctx.shard.fetch_sessions.borrow().other_core_of(request.session_id);
     if request.session_epoch > 0

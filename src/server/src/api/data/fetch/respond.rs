@@ -178,9 +178,10 @@ fn topic_name(ctx: &RequestContext, topic: &TopicKey) -> String {
 pub fn count(ctx: &RequestContext, id: Option<TopicIdPartition>, fetched: &Fetched) {
     let topic = id.filter(|_| fetched.error != ErrorCode::UnknownTopicOrPartition).map_or(Uuid::ZERO, |id| id.topic_id);
     let failed = fetched.error != ErrorCode::None;
-    ctx.shard.stats.fetched.answered(topic, u64::from(fetched.len()), failed);
-    if !fetched.is_empty() {
-        ctx.connection.note_topic(topic);
+    let bytes = if ctx.marks.is_inspection.get() { 0 } else { u64::from(fetched.len()) };
+    ctx.shard.stats.fetched.answered(topic, bytes, failed);
+    if bytes > 0 {
+        ctx.connection.note_topic(topic, bytes);
     }
 }
 

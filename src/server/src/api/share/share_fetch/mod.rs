@@ -88,7 +88,7 @@ fn count(ctx: &RequestContext, fetched: &[(TopicIdPartition, ShareFetched)]) {
         let bytes = u64::from(fetched.bytes());
         if bytes > 0 {
             stats.fetched.count(id.topic_id, Fetches { bytes, ..Fetches::default() });
-            ctx.connection.note_topic(id.topic_id);
+            ctx.connection.note_topic(id.topic_id, bytes);
         }
     }
 }
