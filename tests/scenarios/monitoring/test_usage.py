@@ -85,7 +85,7 @@ def test_a_caller_needs_describe_and_learns_only_its_own_topics(cluster, flood):
 
 
 def test_the_page_leads_from_a_client_to_its_connections(cluster, flood, browser):
-    browser.open(Console(cluster[1]).url("usage-clients"))
+    browser.open(Console(cluster[1]).url("usage-clients")).sees("User name")
     browser.fill(**{"User name": "alice", "Password": "alice-secret"})
     browser.activate("Log in")
     browser.sees("importer", "secret.flood")
