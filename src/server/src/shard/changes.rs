@@ -21,6 +21,9 @@ use std::sync::Arc;
 /// The core that writes the metadata log.
 pub const CONTROLLER: ShardIndex = ShardIndex(0);
 
+/// A standalone node decides on a larger request off the core. For a smaller one the change of threads would cost more.
+const ON_CORE_BYTES_MAX: usize = 64 << 10;
+
 /// Types are erased, so that the writer is compiled once and not for each kind of change.
 type Decide = Box<dyn FnOnce(&MetadataImage, &Circumstances) -> Decision<AnyResponse> + Send>;
 type AnyResponse = Box<dyn Any + Send>;
@@ -64,15 +67,18 @@ impl MetadataWriter {
         self.log.borrow_mut().take()
     }
 
-    async fn change(&self, shard: &Rc<Shard>, decide: Decide) -> Result<AnyResponse, ErrorCode> {
+    async fn change(&self, shard: &Rc<Shard>, request_bytes: usize, decide: Decide) -> Result<AnyResponse, ErrorCode> {
         if shard.is_controller() {
             return shard.control.decide(|_, image, at| decide(image, at)).await;
         }
         let _turn = self.turn.lock().await;
         let log = self.log.borrow_mut().take();
         let Some(mut log) = log else { return Err(ErrorCode::NotController) };
-        let circumstances = Circumstances::new(shard.now(), log.next_offset());
-        let decision = decide(&shard.image(), &circumstances);
+        let (image, circumstances) = (shard.image(), Circumstances::new(shard.now(), log.next_offset()));
+        let decide = move || decide(&image, &circumstances);
+        // The image cannot change meanwhile, because this task has the turn.
+        let decision =
+            if request_bytes > ON_CORE_BYTES_MAX { runtime::blocking_for_requests(decide).await } else { decide() };
         if decision.records.is_empty() {
             *self.log.borrow_mut() = Some(log);
             return Ok(decision.response);
@@ -148,8 +154,22 @@ where
     R: Send + 'static,
     F: FnOnce(&MetadataImage, &Circumstances) -> Decision<R> + Send + 'static,
 {
+    change_metadata_for_request(shard, 0, decide)
+}
+
+/// [`change_metadata`] for a decision whose cost grows with the memory that its request is charged.
+pub fn change_metadata_for_request<R, F>(
+    shard: &Rc<Shard>,
+    request_bytes: usize,
+    decide: F,
+) -> impl Future<Output = Result<R, ErrorCode>> + use<R, F>
+where
+    R: Send + 'static,
+    F: FnOnce(&MetadataImage, &Circumstances) -> Decision<R> + Send + 'static,
+{
     let deciding = start_change(
         shard,
+        request_bytes,
         Box::new(|image, circumstances| {
             let Decision { records, response } = decide(image, circumstances);
             Decision { records, response: Box::new(response) }
@@ -158,12 +178,19 @@ where
     async move { Ok(*deciding.await?.downcast().expect("the response of this decision")) }
 }
 
-fn start_change(shard: &Rc<Shard>, decide: Decide) -> Pin<Box<dyn Future<Output = Result<AnyResponse, ErrorCode>>>> {
+fn start_change(
+    shard: &Rc<Shard>,
+    request_bytes: usize,
+    decide: Decide,
+) -> Pin<Box<dyn Future<Output = Result<AnyResponse, ErrorCode>>>> {
     // A task of its own: a client that goes away takes its waiting future with it, and half a change would
     // lose the log that is taken out meanwhile.
     let deciding = shard.call(CONTROLLER, move |controller| {
         let (tx, rx) = local::oneshot();
-        runtime::spawn(async move { tx.send(controller.metadata_writer.change(&controller, decide).await) }).detach();
+        runtime::spawn(
+            async move { tx.send(controller.metadata_writer.change(&controller, request_bytes, decide).await) },
+        )
+        .detach();
         rx
     });
     Box::pin(async move { deciding.await.ok().and_then(Result::ok).unwrap_or(Err(ErrorCode::NotController)) })

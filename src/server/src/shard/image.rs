@@ -7,7 +7,7 @@ use super::opening::open_logs;
 use super::security::quotas::take_quotas;
 use super::settings::{TRANSACTION_TOPICS, flushes_transactions};
 use super::{Shard, removal};
-use corelog_base::{ErrorCode, TopicPartition};
+use corelog_base::{ErrorCode, TopicIdPartition, TopicPartition};
 use corelog_config::TopicConfig;
 use corelog_metadata::{MetadataDelta, MetadataImage, ResourceType};
 use corelog_ring::runtime;
@@ -85,9 +85,15 @@ impl Shard {
         let image = self.image();
         let mut known: HashMap<Arc<str>, TopicConfig> = HashMap::new();
         // By id: a partition that the stop closes meanwhile must not be held.
-        let changed: HashSet<_> = topics.iter().filter_map(|name| Some(image.topic_by_name(name)?.id)).collect();
-        let ids: Vec<_> =
-            self.replicas.open().keys().filter(|id| all || changed.contains(&id.topic_id)).copied().collect();
+        let ids: Vec<_> = if all {
+            self.replicas.open().keys().copied().collect()
+        } else {
+            let changed = topics.iter().filter_map(|name| image.topic_by_name(name));
+            let ids = changed.flat_map(|topic| {
+                topic.partitions.keys().map(|&partition| TopicIdPartition { topic_id: topic.id, partition })
+            });
+            ids.filter(|id| self.replicas.open().contains_key(id)).collect()
+        };
         for (done, id) in ids.into_iter().enumerate() {
             let Some(partition) = self.partition(&id) else { continue };
             let topic = &partition.name.topic;

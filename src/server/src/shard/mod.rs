@@ -46,7 +46,7 @@ mod stop;
 pub mod usage;
 
 pub use calls::{CallFuture, Job, ShardStopped, all_cores, call_all, post_all};
-pub use changes::{CONTROLLER, Circumstances, change_metadata};
+pub use changes::{CONTROLLER, Circumstances, change_metadata, change_metadata_for_request};
 pub use cluster::ControllerChannel;
 pub use control::{ControllerFacts, DecisionFacts, local_controller_facts, take_controller_image};
 pub use coordination::coordinators::Hosted;

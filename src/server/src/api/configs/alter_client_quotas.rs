@@ -2,7 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
-use crate::shard::change_metadata;
+use crate::shard::change_metadata_for_request;
 use corelog_cluster::controller::{QuotaEntity, Refusal, alter_client_quotas};
 use corelog_protocol::messages::alter_client_quotas_request::AlterClientQuotasRequest;
 use corelog_protocol::messages::alter_client_quotas_response::{AlterClientQuotasResponse, EntityData, EntryData};
@@ -13,7 +13,9 @@ pub async fn handle(
     request: AlterClientQuotasRequest,
 ) -> Result<AlterClientQuotasResponse, Close> {
     let named: Vec<_> = request.entries.iter().map(|entry| entry.entity.clone()).collect();
-    let altered = change_metadata(&ctx.shard, move |image, _| alter_client_quotas(image, &request));
+    let altered = change_metadata_for_request(&ctx.shard, ctx.charged_bytes.get(), move |image, _| {
+        alter_client_quotas(image, &request)
+    });
     let entries = match altered.await {
         Ok(outcomes) => outcomes.into_iter().map(entry).collect(),
         Err(error) => {

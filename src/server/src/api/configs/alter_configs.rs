@@ -4,7 +4,7 @@ use super::{forwarded, risky_changes, sasl_changes, tls_changes};
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::api::service_topics::ServiceTopics;
-use crate::shard::change_metadata;
+use crate::shard::change_metadata_for_request;
 use crate::shard::security::reload_certificates;
 use corelog_base::logging;
 use corelog_cluster::controller::{
@@ -134,7 +134,7 @@ async fn decide(
     if is_local {
         return decide(&ctx.shard.image()).response;
     }
-    let altered = change_metadata(&ctx.shard, move |image, _| decide(image));
+    let altered = change_metadata_for_request(&ctx.shard, ctx.charged_bytes.get(), move |image, _| decide(image));
     altered.await.unwrap_or_else(|error| vec![Err(error.into()); count])
 }
 

@@ -3,7 +3,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
-use crate::shard::change_metadata;
+use crate::shard::change_metadata_for_request;
 use corelog_cluster::controller::alter_scram_credentials;
 use corelog_protocol::messages::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
 use corelog_protocol::messages::alter_user_scram_credentials_response::{
@@ -18,7 +18,9 @@ pub async fn handle(
 ) -> Result<AlterUserScramCredentialsResponse, Close> {
     let deleted = request.deletions.iter().map(|deletion| deletion.name.clone());
     let named: BTreeSet<_> = deleted.chain(request.upsertions.iter().map(|upsertion| upsertion.name.clone())).collect();
-    let altered = change_metadata(&ctx.shard, move |image, _| alter_scram_credentials(image, &request));
+    let altered = change_metadata_for_request(&ctx.shard, ctx.charged_bytes.get(), move |image, _| {
+        alter_scram_credentials(image, &request)
+    });
     let outcomes =
         altered.await.unwrap_or_else(|error| named.into_iter().map(|name| (name, Err(error.into()))).collect());
     let results = outcomes.into_iter().map(|(user, outcome)| {

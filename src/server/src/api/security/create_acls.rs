@@ -2,7 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
-use crate::shard::change_metadata;
+use crate::shard::change_metadata_for_request;
 use corelog_base::ErrorCode;
 use corelog_cluster::controller::{Refusal, create_acls};
 use corelog_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
@@ -19,7 +19,7 @@ pub async fn handle(ctx: &RequestContext, request: CreateAclsRequest) -> Result<
     let count = request.creations.len();
     let outcomes = if ctx.has_authorizer() {
         let wanted: Vec<Acl> = request.creations.iter().map(acl).collect();
-        let created = change_metadata(&ctx.shard, move |image, circumstances| {
+        let created = change_metadata_for_request(&ctx.shard, ctx.charged_bytes.get(), move |image, circumstances| {
             create_acls(image.acls(), &wanted, image.metadata_version(), &mut || (circumstances.random)())
         });
         created.await.unwrap_or_else(|error| vec![Err(error.into()); count])

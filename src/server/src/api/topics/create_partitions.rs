@@ -3,7 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::api::service_topics::ServiceTopics;
-use crate::shard::change_metadata;
+use crate::shard::change_metadata_for_request;
 use corelog_cluster::controller::{Unresponsive, create_partitions};
 use corelog_protocol::messages::create_partitions_request::CreatePartitionsRequest;
 use corelog_protocol::messages::create_partitions_response::{CreatePartitionsResponse, CreatePartitionsTopicResult};
@@ -30,7 +30,7 @@ async fn create(ctx: &RequestContext, request: CreatePartitionsRequest) -> Creat
     let (seed, mode) = (ctx.shard.random_u64(), ctx.controller_mode());
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let (quota, hung_dirs) = (ctx.mutation_quota(), ctx.shard.shared.hung_dir_ids());
-    let created = change_metadata(&ctx.shard, move |image, circumstances| {
+    let created = change_metadata_for_request(&ctx.shard, ctx.charged_bytes.get(), move |image, circumstances| {
         let unresponsive = Unresponsive { dirs: &hung_dirs, brokers: &circumstances.unreachable_brokers };
         create_partitions(image, &request, seed, mode, unresponsive, &quota)
     });

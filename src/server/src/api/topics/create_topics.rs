@@ -2,7 +2,7 @@
 
 use crate::api::RequestContext;
 use crate::api::reply::Close;
-use crate::shard::change_metadata;
+use crate::shard::change_metadata_for_request;
 use corelog_cluster::controller::{TopicContext, Unresponsive, create_topics};
 use corelog_protocol::messages::create_topics_request::CreateTopicsRequest;
 use corelog_protocol::messages::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
@@ -16,7 +16,7 @@ pub async fn handle(ctx: &RequestContext, request: CreateTopicsRequest) -> Resul
     let (shared, live, mode) = (ctx.shard.shared.clone(), ctx.shard.live(), ctx.controller_mode());
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let quota = ctx.mutation_quota();
-    let created = change_metadata(&ctx.shard, move |image, circumstances| {
+    let created = change_metadata_for_request(&ctx.shard, ctx.charged_bytes.get(), move |image, circumstances| {
         // Deriving the defaults anew costs more than creating a topic.
         let (own, all) = image.broker_configs(shared.identity.node_id);
         let is_outdated = *live.set_for(false) != *own || *live.set_for(true) != *all;

@@ -3,7 +3,7 @@
 use crate::api::RequestContext;
 use crate::api::reply::Close;
 use crate::api::service_topics::ServiceTopics;
-use crate::shard::change_metadata;
+use crate::shard::change_metadata_for_request;
 use corelog_base::Uuid;
 use corelog_cluster::controller::{Refusal, delete_topics};
 use corelog_config::topic_rules::ProtectedTopics;
@@ -48,7 +48,9 @@ async fn delete(ctx: &RequestContext, request: DeleteTopicsRequest) -> DeleteTop
     let named: Vec<_> =
         named.chain(request.topic_names.iter().map(|name| (Some(name.clone()), Default::default()))).collect();
     let quota = ctx.mutation_quota();
-    let deleted = change_metadata(&ctx.shard, move |image, _| delete_topics(image, &request, version, enabled, &quota));
+    let deleted = change_metadata_for_request(&ctx.shard, ctx.charged_bytes.get(), move |image, _| {
+        delete_topics(image, &request, version, enabled, &quota)
+    });
     let responses = deleted.await.unwrap_or_else(|error| {
         let failed =
             |(name, topic_id)| DeletableTopicResult { name, topic_id, error_code: error.code(), ..Default::default() };

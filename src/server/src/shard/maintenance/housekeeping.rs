@@ -50,9 +50,9 @@ impl Checkpoints {
         set_checkpoint(&shard.shared, partition);
         let Some(dir) = shard.shared.log_dirs.number_of_partition(&partition.name) else { return };
         if !paths.is_empty() {
-            self.pending(dir).deleted.push((paths, delay.saturating_sub(write_delay(shard))));
+            self.pending(dir).deleted.push((paths, delay.saturating_sub(write_delay(&shard.shared))));
         }
-        self.write_after(shard, dir, write_delay(shard));
+        self.write_after(shard, dir, write_delay(&shard.shared));
     }
 
     /// Writes the files that have changed, without waiting for them.
@@ -73,8 +73,8 @@ impl Checkpoints {
     }
 }
 
-fn write_delay(shard: &Shard) -> Duration {
-    let log = &shard.shared.config.log;
+fn write_delay(shared: &SharedServices) -> Duration {
+    let log = &shared.config.log;
     let interval = log.recovery_point_checkpoint_interval_ms.min(log.log_start_checkpoint_interval_ms);
     CHECKPOINT_AFTER.min(Duration::from_millis(interval.unsigned_abs()))
 }
@@ -82,7 +82,7 @@ fn write_delay(shard: &Shard) -> Duration {
 async fn write_while_due(shard: Rc<Shard>, dir: usize, mut delay: Duration) {
     let pending = || shard.maintenance.checkpoints.pending(dir);
     while pending().is_due {
-        runtime::sleep(std::mem::replace(&mut delay, write_delay(&shard))).await;
+        runtime::sleep(std::mem::replace(&mut delay, write_delay(&shard.shared))).await;
         pending().is_due = false;
         let deleted = std::mem::take(&mut pending().deleted);
         if write_checkpoints(&shard, [dir]).await.is_empty() {
