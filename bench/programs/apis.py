@@ -13,7 +13,7 @@ from pathlib import Path
 from harness.observe import eventually
 from harness.wire import decode, encode
 
-from .measure import cpu_seconds, export, jit_seconds
+from .measure import cpu_without_compiler, export
 from .neighbours.broker import TIMEOUT_SECONDS, Contender, Figures, Node, errors
 
 #: Topics, of two partitions each, and groups.
@@ -72,10 +72,6 @@ def rows(topics: list[str], groups: list[str]) -> dict[str, list[Request]]:
         "OffsetFetch of all groups": [(9, 8, {"Groups": [{"GroupId": group, "Topics": None} for group in groups]})],
         "OffsetCommit and DeleteGroups": [commit("brief", topics[:1]), (42, 2, {"GroupsNames": ["brief"]})],
     }
-
-
-def cpu_without_compiler(pid: int) -> float:
-    return cpu_seconds(pid) - jit_seconds(pid)
 
 
 def microseconds_per_request(node: Node, requests: list[Request]) -> float:

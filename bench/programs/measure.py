@@ -56,6 +56,10 @@ def jit_seconds(pid: int) -> float:
     return nanoseconds / 1e9
 
 
+def cpu_without_compiler(pid: int) -> float:
+    return cpu_seconds(pid) - jit_seconds(pid)
+
+
 def percentile(values: list[float], percent: int) -> float:
     return sorted(values)[len(values) * percent // 100]
 

@@ -56,6 +56,7 @@ pub enum Program {
     Apis,
     Faults,
     Isolation,
+    LogJobs,
     Mqtt,
     /// Runs through `realistic::run`.
     Realistic,

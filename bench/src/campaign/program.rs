@@ -31,6 +31,7 @@ impl Program {
             Self::Console => "console",
             Self::Faults => "faults",
             Self::Isolation => "isolation",
+            Self::LogJobs => "log_jobs",
             Self::Mqtt => "mqtt",
             Self::Realistic => "realistic",
             Self::Registry => "registry",
@@ -58,8 +59,10 @@ impl Program {
             }
         };
         let mut command = script(name, once)?;
-        if let Some(libs) =
-            servers.kafka_libs.as_ref().filter(|_| matches!(self, Self::Apis | Self::Isolation) && item.wants("Kafka"))
+        if let Some(libs) = servers
+            .kafka_libs
+            .as_ref()
+            .filter(|_| matches!(self, Self::Apis | Self::Isolation | Self::LogJobs) && item.wants("Kafka"))
         {
             command.arg("--kafka-libs").arg(libs);
         }

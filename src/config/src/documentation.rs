@@ -2,6 +2,8 @@
 
 use super::synonyms::SYNONYMS;
 use super::table::Table;
+use std::collections::HashMap;
+use std::sync::LazyLock;
 
 const TEXT: &str = include_str!("documentation.tsv");
 
@@ -14,7 +16,9 @@ pub fn documentation(name: &str) -> Option<&'static str> {
 }
 
 fn of(name: &str) -> Option<&'static str> {
-    TEXT.lines().find_map(|line| line.split_once('\t').filter(|(key, _)| *key == name).map(|(_, text)| text))
+    static BY_KEY: LazyLock<HashMap<&str, &str>> =
+        LazyLock::new(|| TEXT.lines().filter_map(|line| line.split_once('\t')).collect());
+    BY_KEY.get(name).copied()
 }
 
 #[cfg(test)]

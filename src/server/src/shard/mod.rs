@@ -69,7 +69,7 @@ use crate::telemetry::{Telemetry, TelemetryConfig};
 use corelog_base::Now;
 use corelog_base::local::Event;
 use corelog_base::state_budget::StateKind;
-use corelog_config::{LiveSettings, Role};
+use corelog_config::{ConfigEntry, LiveSettings, Role};
 use corelog_log::LogConfig;
 use corelog_metadata::MetadataImage;
 use corelog_ring as ring;
@@ -109,6 +109,8 @@ pub(crate) struct Shard {
     pub key_readers: security::signing_keys::KeyReaders,
     image: RefCell<Arc<MetadataImage>>,
     live: RefCell<Arc<LiveSettings>>,
+    /// What DescribeConfigs has made of `live`.
+    pub described_broker: RefCell<Option<Rc<[ConfigEntry]>>>,
     last_log_config: RefCell<Arc<LogConfig>>,
     replicas: replicas::Replicas,
     /// Which cores own the partitions, and their moves.
@@ -188,6 +190,7 @@ impl Shard {
             key_readers: security::signing_keys::KeyReaders::default(),
             image: RefCell::new(image),
             live: RefCell::new(Arc::new(live)),
+            described_broker: RefCell::default(),
             last_log_config: RefCell::default(),
             replicas: replicas::Replicas::default(),
             maintenance: maintenance::Maintenance::default(),

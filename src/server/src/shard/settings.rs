@@ -54,6 +54,7 @@ impl Shard {
             live.capped.iter().for_each(|told| tracing::warn!("{told}"));
         }
         *self.live.borrow_mut() = Arc::new(live);
+        self.described_broker.take();
     }
 
     /// Takes the flush mode in force, and the racks of `image`. True if either has changed.

@@ -10,17 +10,19 @@ use corelog_base::{ErrorCode, logging};
 use corelog_config::table::{KeyDef, Table, Treatment};
 use corelog_config::{ConfigEntry, ConfigSource, Synonym, describe, documentation};
 use corelog_metadata::{MetadataImage, ResourceType};
+use corelog_protocol::Str;
 use corelog_protocol::messages::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use corelog_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use std::collections::HashSet;
+use std::rc::Rc;
 
 /// The text of INVALID_REQUEST where Kafka has no other.
 const UNKNOWN_TYPE: &str = "This most likely occurs because of a request being malformed by the client library or the \
                             message was sent to an incompatible broker. See the broker logs for more details.";
 
-type Described = Result<Vec<ConfigEntry>, (ErrorCode, Option<String>)>;
+type Described = Result<Rc<[ConfigEntry]>, (ErrorCode, Option<String>)>;
 
 /// Answers one request.
 pub async fn handle(ctx: &RequestContext, request: DescribeConfigsRequest) -> Result<DescribeConfigsResponse, Close> {
@@ -37,7 +39,7 @@ pub async fn handle(ctx: &RequestContext, request: DescribeConfigsRequest) -> Re
         match entries {
             Ok(entries) => {
                 let keys: HashSet<&str> = resource.configuration_keys.iter().flatten().map(|key| &**key).collect();
-                let wanted = entries.into_iter().filter(|entry| keys.is_empty() || keys.contains(&*entry.name));
+                let wanted = entries.iter().filter(|entry| keys.is_empty() || keys.contains(&*entry.name));
                 result.configs = wanted.map(|entry| row(ctx.api_version, entry, &request)).collect();
             }
             Err((error, message)) => {
@@ -57,23 +59,23 @@ pub async fn handle(ctx: &RequestContext, request: DescribeConfigsRequest) -> Re
     Ok(DescribeConfigsResponse { results, ..Default::default() })
 }
 
-fn row(version: i16, entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
-    let synonym = |s: Synonym| DescribeConfigsSynonym {
+fn row(version: i16, entry: &ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+    let synonym = |s: &Synonym| DescribeConfigsSynonym {
         name: (&*s.name).into(),
-        value: s.value.map(Into::into),
+        value: s.value.as_ref().map(Into::into),
         source: s.source.wire(),
     };
     let documentation = if request.include_documentation { documentation(&entry.name) } else { None };
     DescribeConfigsResourceResult {
         is_default: version == 0 && entry.source == ConfigSource::Default,
-        name: entry.name.into(),
-        value: entry.value.filter(|_| !entry.sensitive).map(Into::into),
+        name: (&entry.name).into(),
+        value: entry.value.as_ref().filter(|_| !entry.sensitive).map(Into::into),
         read_only: entry.read_only,
         config_source: entry.source.wire(),
         is_sensitive: entry.sensitive,
-        synonyms: if request.include_synonyms { entry.synonyms.into_iter().map(synonym).collect() } else { Vec::new() },
+        synonyms: if request.include_synonyms { entry.synonyms.iter().map(synonym).collect() } else { Vec::new() },
         config_type: entry.kind.map_or(0, |kind| kind.wire()),
-        documentation: documentation.map(Into::into),
+        documentation: documentation.map(Str::from_static),
     }
 }
 
@@ -87,13 +89,13 @@ fn described(ctx: &RequestContext, image: &MetadataImage, resource: &DescribeCon
         Some(ResourceType::Topic) => topic(ctx, image, name),
         Some(ResourceType::Broker) => broker(ctx, name),
         Some(ResourceType::Group) if name.is_empty() => Err(invalid("Group name must not be empty")),
-        Some(ResourceType::Group) => Ok(group(ctx, image, name)),
+        Some(ResourceType::Group) => Ok(group(ctx, image, name).into()),
         Some(ResourceType::ClientMetrics) if name.is_empty() => {
             Err(invalid("Client metrics subscription name must not be empty"))
         }
-        Some(ResourceType::ClientMetrics) => Ok(client_metrics(image, name)),
+        Some(ResourceType::ClientMetrics) => Ok(client_metrics(image, name).into()),
         Some(ResourceType::BrokerLogger) if name.is_empty() => Err(invalid("Broker id must not be empty")),
-        Some(ResourceType::BrokerLogger) => own_id(ctx, name, "").map(|()| loggers()),
+        Some(ResourceType::BrokerLogger) => own_id(ctx, name, "").map(|()| loggers().into()),
         None => Err(invalid(UNKNOWN_TYPE)),
     }
 }
@@ -102,17 +104,23 @@ fn topic(ctx: &RequestContext, image: &MetadataImage, name: &str) -> Described {
     validate_topic_name(name).map_err(|why| (ErrorCode::InvalidTopicException, Some(why.to_string())))?;
     let topic = image.topic_by_name(name).ok_or((ErrorCode::UnknownTopicOrPartition, Some(String::new())))?;
     let replicas = topic.partitions.values().map(|it| it.replication_factor()).max().unwrap_or(0);
-    Ok(describe::describe_replicated_topic(image.topic_overrides(name), &ctx.shard.live().topic_defaults, replicas))
+    Ok(describe::describe_replicated_topic(image.topic_overrides(name), &ctx.shard.live().topic_defaults, replicas)
+        .into())
 }
 
 /// The node's own configuration, or, for the empty name, what was set for all brokers while they ran.
 fn broker(ctx: &RequestContext, name: &str) -> Described {
-    let live = ctx.shard.live();
     if name.is_empty() {
-        return Ok(describe::describe_all_brokers(&live));
+        return Ok(describe::describe_all_brokers(&ctx.shard.live()).into());
     }
     own_id(ctx, name, " or empty string,")?;
-    Ok(describe::describe_broker(&ctx.shard.shared.config.settings, &live))
+    Ok(own_entries(ctx))
+}
+
+/// They take half a millisecond to derive, and the entries of each group need them too.
+fn own_entries(ctx: &RequestContext) -> Rc<[ConfigEntry]> {
+    let describe = || describe::describe_broker(&ctx.shard.shared.config.settings, &ctx.shard.live()).into();
+    ctx.shard.described_broker.borrow_mut().get_or_insert_with(describe).clone()
 }
 
 /// Refuses the names of other brokers.
@@ -126,7 +134,7 @@ fn own_id(ctx: &RequestContext, name: &str, or: &str) -> Result<(), (ErrorCode, 
 }
 
 fn group(ctx: &RequestContext, image: &MetadataImage, name: &str) -> Vec<ConfigEntry> {
-    let broker = describe::describe_broker(&ctx.shard.shared.config.settings, &ctx.shard.live());
+    let broker = own_entries(ctx);
     let overrides = image.config(ResourceType::Group, name);
     let entry = |key: &KeyDef| {
         let synonym = |value: &str, source| Synonym { name: key.name.into(), value: Some(value.to_owned()), source };
