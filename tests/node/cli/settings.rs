@@ -76,6 +76,12 @@ replica.alter.log.dirs.io.max.bytes.per.second=100000
 transaction.partition.verification.enable=false
 ";
 
+/// Keys that only all brokers together can have.
+const SET_FOR_ALL: &str = "\
+corelog.protected.topics=ledger*
+corelog.topic.policy=scratch* -> partitions<=4
+";
+
 /// Keys of which corelog takes no other value while it runs.
 const AS_AT_THE_START: [&str; 3] = ["config.providers", "listener.security.protocol.map", "listeners"];
 
@@ -101,22 +107,36 @@ fn every_key_that_was_set_while_the_broker_ran_holds_after_a_restart() {
     // These need a secured listener: tests/scenarios/security/test_tls.py and test_sasl.py restart with changes of theirs.
     let acting = acting.filter(|key| !key.name.starts_with("ssl.") && !key.name.starts_with("sasl."));
     for key in acting.filter(|key| !AS_AT_THE_START.contains(&key.name)) {
-        assert!(SET.lines().any(|line| line.split('=').next() == Some(key.name)), "{} is not tried", key.name);
+        assert!(
+            SET.lines().chain(SET_FOR_ALL.lines()).any(|line| line.split('=').next() == Some(key.name)),
+            "{} is not tried",
+            key.name
+        );
     }
     let dir = tempfile::tempdir().expect("a scratch directory");
     std::fs::write(dir.path().join("set.properties"), SET).unwrap();
+    std::fs::write(dir.path().join("all.properties"), SET_FOR_ALL).unwrap();
+    let all = ["--entity-type", "brokers", "--entity-default"];
     let broker_1 = ["--entity-type", "brokers", "--entity-name", "1"];
     let topic = ["--entity-type", "topics", "--entity-name", "t", "--describe", "--all"];
     let describe = |server: &str| {
-        let set = tool("configs", server, &[&broker_1[..], &["--describe"]].concat(), dir.path());
+        let set = [&broker_1[..], &all]
+            .map(|entity| tool("configs", server, &[entity, &["--describe"]].concat(), dir.path()))
+            .concat();
         (set, tool("configs", server, &topic, dir.path()))
     };
     let (broker, server) = start(dir.path());
     tool("topics", &server, &["--create", "--topic", "t"], dir.path());
     let set = [&broker_1[..], &["--alter", "--add-config-file", "set.properties"]].concat();
     tool("configs", &server, &set, dir.path());
+    tool("configs", &server, &[&all[..], &["--alter", "--add-config-file", "all.properties"]].concat(), dir.path());
     let before = describe(&server);
-    assert!(SET.lines().all(|pair| before.0.iter().any(|line| line.trim_start().starts_with(pair))), "{before:?}");
+    assert!(
+        SET.lines()
+            .chain(SET_FOR_ALL.lines())
+            .all(|pair| before.0.iter().any(|line| line.trim_start().starts_with(pair))),
+        "{before:?}"
+    );
     broker.signal(Signal::SIGTERM);
     assert_eq!(broker.wait(), Some(0));
 

@@ -396,7 +396,9 @@ groups:
           summary: "{{ $labels.instance }} has dropped MQTT messages: {{ $labels.reason }}"
           runbook_url: docs/operate/TROUBLESHOOTING.md#mqtt
       - alert: MetricsLeftOut
-        expr: max by (job, instance) ({__name__=~"corelog_metrics_(topics_summed|users_summed|partitions_left_out|groups_left_out|group_offsets_left_out)"}) > 0
+        expr: >-
+          max by (job, instance) (corelog_metrics_topics_summed > 0 or corelog_metrics_users_summed > 0
+          or corelog_metrics_partitions_left_out > 0 or corelog_metrics_groups_left_out > 0 or corelog_metrics_group_offsets_left_out > 0)
         for: 1h
         labels: {severity: warning}
         annotations:
