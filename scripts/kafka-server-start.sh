@@ -23,7 +23,7 @@ while [ $# -gt 0 ]; do
 done
 for name in KAFKA_HEAP_OPTS KAFKA_JVM_PERFORMANCE_OPTS KAFKA_GC_LOG_OPTS KAFKA_LOG4J_OPTS KAFKA_JMX_OPTS JMX_PORT \
   KAFKA_OPTS KAFKA_DEBUG EXTRA_ARGS; do
-  # corelog reads the -D options of security from these two (docs/security/SASL.md).
+  # corelog reads the -D options of security from these two (docs/secure/SASL.md).
   case $name=${!name:-} in KAFKA_OPTS=*-Djava.security.* | EXTRA_ARGS=*-Djava.security.*) continue ;; esac
   [ -z "${!name:-}" ] || ignored+=("$name")
 done

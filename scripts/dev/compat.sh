@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The long compatibility matrices: first on Apache Kafka, then on corelog; writes docs/start/COMPATIBILITY.md from both.
+# The long compatibility matrices: first on Apache Kafka, then on corelog; writes docs/reference/COMPATIBILITY.md from both.
 #   scripts/dev/compat.sh                    every suite on both brokers (about an hour on 2 cores)
 #   scripts/dev/compat.sh run SUITE...       only these, on both: old-clients connect mirror-maker schema-registry streams
 #                                        kafka-python librdkafka librdkafka-share rskafka jvm share debezium
@@ -30,7 +30,7 @@ suite() { # SUITE: pytest of one file, its outcomes kept beside the other broker
   esac
   (cd tests && "$tools/venv/bin/python" -m pytest "$file" --timeout 3000 --basetemp "$target/compat-tmp" --junitxml "$results/$BROKER-$1.xml")
 }
-table() { python3 tests/compat/table.py "$results" docs/start/COMPATIBILITY.md; }
+table() { python3 tests/compat/table.py "$results" docs/reference/COMPATIBILITY.md; }
 
 case ${1:-all} in
 table) table; exit ;;

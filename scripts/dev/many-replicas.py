@@ -2,7 +2,7 @@
 """Measures one broker with many replicas: memory, idle CPU, the CPU of scrapes and metadata changes, stop and start.
 
 Starts its own nodes on loopback, in a directory under TMPDIR that it removes.
-docs/operate/LARGE_MACHINES.md has the results.
+docs/internals/SCALING.md#100000-replicas has the results.
 """
 
 import argparse

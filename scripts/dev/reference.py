@@ -110,7 +110,7 @@ def keys_page(node):
         "and the [exceptions](../operate/CONFIGURATION.md#changes-at-run-time) among the keys that DescribeConfigs reports as dynamic, marked † here.",
         "## corelog's own keys", broker_table(own=True),
         "## Broker and controller keys",
-        "The keys of the [authorizer](../security/AUTHORIZATION.md) and of [throttles](../cluster/REPLICATION.md#settings) are on their own pages.\n"
+        "The keys of the [authorizer](../secure/AUTHORIZATION.md) and of [throttles](BROKERS.md#replication-settings) are on their own pages.\n"
         "Those that set a default for [topics](#topic-keys) or [groups](#group-keys) stand there, with any type or default of their own in parentheses.",
         broker_table(own=False),
         "## Keys without effect", "These are validated, and named in one warning at startup if set.", names("later"),

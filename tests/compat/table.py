@@ -1,4 +1,4 @@
-"""Writes docs/start/COMPATIBILITY.md: what each suite's tests do on Apache Kafka 4.3.1 and on corelog, and why where they
+"""Writes docs/reference/COMPATIBILITY.md: what each suite's tests do on Apache Kafka 4.3.1 and on corelog, and why where they
 differ (`differences.tsv`).  table.py RESULTS PAGE
 
 What was not run now stays as the page has it."""

@@ -21,7 +21,7 @@ def start(cleanup, directory, name, *arguments):
 
 
 def test_a_tables_rows_arrive_through_debezium(make_broker, tmp_path):
-    page, address = "docs/clients/CONNECT.md", {"localhost:9092": make_broker().start().address}
+    page, address = "docs/build/CONNECT.md", {"localhost:9092": make_broker().start().address}
     with closing(Postgres()) as database, ExitStack() as cleanup:
         database.sql("create table items (id int primary key, name text)", "insert into items values (1, 'book')")
         worker = {":8083": f":{free_port()}", "/opt/connectors": TOOLS / "debezium", **address}
@@ -34,7 +34,7 @@ def test_a_tables_rows_arrive_through_debezium(make_broker, tmp_path):
 @pytest.mark.container
 @pytest.mark.timeout(400)
 def test_applications_fail_over_to_a_second_secured_cluster(network):
-    page, workstation = "docs/cluster/MIRRORING.md", network.workstation
+    page, workstation = "docs/deploy/MIRRORING.md", network.workstation
     for directory, host in ("cluster", "kafka1.example.com"), ("standby", "standby1.example.com"):
         # Each site is one machine here, and runs its three nodes from the workstation's files.
         site = network.add(host)
@@ -42,7 +42,7 @@ def test_applications_fail_over_to_a_second_secured_cluster(network):
         site.shell("".join(re.findall(r"(?m)^  .*\n", steps[: steps.index("The cluster serves")])))
         for port in 9644, 9645, 9646:
             wait_until_healthy(site, port)
-    workstation.shell(manual.example("docs/cluster/SECURED_CLUSTER.md", "sh first-user", {"--partitions 6": "--partitions 1"}))
+    workstation.shell(manual.example("docs/secure/SECURED_CLUSTER.md", "sh first-user", {"--partitions 6": "--partitions 1"}))
     workstation.shell(manual.example(page, "sh users"))
     as_admin = "--command-config cluster/admin.properties --topic orders"
     workstation.shell(f"seq 0 29999 | corelog console-producer {as_admin}")

@@ -13,7 +13,7 @@ from .paths import ROOT
 
 FOLDER = ROOT / "scripts/packaging/kubernetes"
 CHART = FOLDER / "chart"
-GUIDE = "docs/start/KUBERNETES.md"
+GUIDE = "docs/deploy/KUBERNETES.md"
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 #: Several nodes must fit on a machine with two CPUs.
 SMALL = {"requests": {"cpu": "50m", "memory": "256Mi"}, "limits": {"cpu": "1", "memory": "1Gi"}}

@@ -1,4 +1,4 @@
-# Three nodes that are both broker and controller. See docs/start/KUBERNETES.md: it needs your image and a cluster id.
+# Three nodes that are both broker and controller. See docs/deploy/KUBERNETES.md: it needs your image and a cluster id.
 apiVersion: v1
 kind: Service
 metadata:

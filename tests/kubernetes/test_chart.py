@@ -1,4 +1,4 @@
-"""The chart on Kubernetes: one node, and what keeps the data safe. The commands are those of docs/start/KUBERNETES.md."""
+"""The chart on Kubernetes: one node, and what keeps the data safe. The commands are those of docs/deploy/KUBERNETES.md."""
 
 import json
 

@@ -119,6 +119,6 @@ def test_a_user_installs_without_root(shell):
     start = user("sed -n s/^ExecStart=//p .config/systemd/user/corelog.service").strip()
     assert user(serve_a_record(start, ".config/corelog/server.properties")) == "hello\n"
     assert "Using /home/a user/.config/corelog/server.properties" in user("corelog verify 2>&1")
-    assert "'/home/a user/.local/share/corelog/doc/operate/SIZING.md'" in user("corelog size --records-per-second 5k --record-bytes 1KB")
+    assert "'/home/a user/.local/share/corelog/doc/deploy/SIZING.md'" in user("corelog size --records-per-second 5k --record-bytes 1KB")
     user(".local/share/corelog/scripts/install.sh --home --uninstall; grep hello .local/state/corelog/data/t-0/*.log")
     assert user("find .config .local/{bin,share} ! -type d") == ".config/corelog/server.properties\n"

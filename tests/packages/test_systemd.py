@@ -163,7 +163,7 @@ def test_commands_find_the_service_unless_the_directory_has_a_node(service):
         assert service(f"corelog {command} 2>&1 >/dev/null") == f"Using {PROPERTIES}\n", command
     report = service("corelog doctor --output json || [ $? = 1 ]")
     assert "/var/lib/corelog" in report and not re.search(r'[ "](scripts|tuning|docs)/', report), report
-    assert "/usr/share/corelog/doc/operate/SIZING.md" in service("corelog size --records-per-second 5k --record-bytes 1KB")
+    assert "/usr/share/corelog/doc/deploy/SIZING.md" in service("corelog size --records-per-second 5k --record-bytes 1KB")
 
     for command in "status", "restart", "backup /tmp/backup", "verify", "top":
         assert f"{PROPERTIES}: Permission denied" in service.refusal(f"as nobody corelog {command}"), command

@@ -1,5 +1,5 @@
 # From the repository's root: docker build -t corelog -f scripts/packaging/container/Dockerfile .
-# Add --target drop-in or --target drop-in-bitnami for an image that replaces Kafka's (docs/start/CONTAINERS.md).
+# Add --target drop-in or --target drop-in-bitnami for an image that replaces Kafka's (docs/deploy/CONTAINERS.md).
 # Add --build-context binary=DIR to take the programs DIR/corelog and DIR/bench instead of compiling them. With Podman, add --format docker.
 # A release has an image of each stage that names a USER (../images.sh).
 ARG BUILD_IMAGE=docker.io/library/rust:1.100-bookworm
@@ -56,7 +56,7 @@ CMD ["/etc/confluent/docker/run"]
 FROM drop-in AS drop-in-bitnami
 USER 1001:0
 
-# For spec.kafka.image of Strimzi's operator, which names the command and the probes (docs/start/STRIMZI.md).
+# For spec.kafka.image of Strimzi's operator, which names the command and the probes (docs/deploy/STRIMZI.md).
 FROM installed AS strimzi
 COPY scripts/packaging/container/strimzi /usr/share/corelog/strimzi
 RUN /usr/share/corelog/strimzi/setup.sh

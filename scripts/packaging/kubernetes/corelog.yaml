@@ -1,4 +1,4 @@
-# Three nodes that are both broker and controller. See docs/start/KUBERNETES.md: it needs your image.
+# Three nodes that are both broker and controller. See docs/deploy/KUBERNETES.md: it needs your image.
 # generate.sh makes this file from the chart. Edit your own copy.
 ---
 # No listener asks for a login, so this policy is the only protection.
@@ -340,7 +340,7 @@ data:
         if [[ $roles == *controller ]]; then
           ! voter_survives || break
           waits "Not formatting: node $node has lost its volume, and no controller runs with the metadata. Without that, ALL topics \
-    would be lost. Start the other nodes, bring the volume back and delete the pod, or copy the metadata: docs/start/KUBERNETES.md#a-lost-volume"
+    would be lost. Start the other nodes, bring the volume back and delete the pod, or copy the metadata: docs/deploy/KUBERNETES.md#a-lost-volume"
         else
           waits "Not formatting: node $node has lost its volume, and no running broker has a replica, or the controllers are down. \
     Start the other nodes, bring the volume back and delete the pod, or give up its data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"
@@ -612,7 +612,7 @@ spec:
         variables.drained != oldObject.metadata.?annotations[?'corelog/drained'].orValue('')
   validations:
     - expression: "!variables.shrinks || variables.isDrained"
-      message: Brokers must be drained before they are removed. Use helm upgrade, or see docs/start/KUBERNETES.md#add-or-remove-brokers
+      message: Brokers must be drained before they are removed. Use helm upgrade, or see docs/deploy/KUBERNETES.md#add-or-remove-brokers
     - expression: >-
         request.?subResource.orValue('') != 'scale' || variables.replicas in [0, int(oldObject.spec.?replicas.orValue(0))] ||
         (oldObject.spec.?replicas.orValue(0) == 0 && variables.replicas >= 3)

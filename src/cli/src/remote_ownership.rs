@@ -1,5 +1,5 @@
 //! The step of a restore that makes the node an owner of the object store, or leaves it a read-only copy
-//! (docs/operate/TIERED_DISASTERS.md). Blocking.
+//! (docs/recover/TIERED_DISASTERS.md). Blocking.
 
 use clap::Args;
 use corelog_config::{Config, Role};

@@ -1,4 +1,4 @@
-//! `corelog.mqtt.*`: the MQTT listener (docs/clients/MQTT.md).
+//! `corelog.mqtt.*`: the MQTT listener (docs/build/MQTT.md).
 
 use super::listeners::is_loopback;
 use super::table::Table;

@@ -1,4 +1,4 @@
-//! `corelog.registry.*`: the schema registry's listener, and who may use it (docs/clients/SCHEMA_REGISTRY.md).
+//! `corelog.registry.*`: the schema registry's listener, and who may use it (docs/build/SCHEMA_REGISTRY.md).
 
 use super::admin_access::{host_refusals, http_tls, is_tls_key_of, unknown_tls_keys};
 use super::{AdminListener, Listeners, SecuritySettings, Settings};

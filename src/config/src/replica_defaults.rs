@@ -1,5 +1,5 @@
 //! The replication factor and the minimum ISR that a new cluster stores when its third broker registers
-//! (docs/cluster/REPLICATION.md#defaults).
+//! (docs/concepts/REPLICATION.md#defaults).
 //!
 //! They are keys in the default configuration of all brokers, which Apache Kafka keeps too. A cluster without these keys
 //! has Kafka's defaults.

@@ -1,4 +1,4 @@
-//! How a member of a cluster replicates (docs/cluster/REPLICATION.md).
+//! How a member of a cluster replicates (docs/concepts/REPLICATION.md).
 
 use super::dynamic::Dynamic;
 use super::settings::Settings;

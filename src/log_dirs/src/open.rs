@@ -397,7 +397,7 @@ fn not_formatted(config: &Config, path: &Path, what: &str) -> String {
             Role::Broker => "",
             _ => {
                 "\nThat joins a running cluster. All nodes of a new cluster need one cluster id and one set of initial \
-                 voters: see docs/cluster/SECURED_CLUSTER.md, or \"Start a cluster\" in docs/cluster/CONTROLLERS.md"
+                 voters: see docs/secure/SECURED_CLUSTER.md, or \"Start a cluster\" in docs/operate/CONTROLLERS.md"
             }
         };
         let command = format_command(config, "ID");

@@ -1,5 +1,5 @@
 //! `corelog storage recover-quorum`: makes a stopped controller the only voter, after a majority is lost for good
-//! (docs/cluster/CONTROLLERS.md).
+//! (docs/recover/LOST_QUORUM.md).
 //!
 //! The lost voters may have committed changes that this log lacks. So no number that they could have handed out is used
 //! again, and no ISR is believed.

@@ -1,4 +1,4 @@
-//! What every recovery writes to metadata that may be out of date (docs/operate/AFTER_A_RECOVERY.md). Pure.
+//! What every recovery writes to metadata that may be out of date (docs/recover/AFTER_A_RECOVERY.md). Pure.
 //!
 //! Invariants:
 //! - No leader epoch or producer id that the lost history may have used is used again, and no ISR is believed.

@@ -1,4 +1,4 @@
-//! An MQTT 3.1, 3.1.1 and 5 broker whose messages are ordinary records (docs/clients/MQTT.md).
+//! An MQTT 3.1, 3.1.1 and 5 broker whose messages are ordinary records (docs/build/MQTT.md).
 //!
 //! Brokers tell each other nothing directly: sessions and retained messages are records of two compacted topics, which
 //! every broker follows. docs/internals/MQTT.md has the design and the formats.

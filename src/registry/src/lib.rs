@@ -1,4 +1,4 @@
-//! The schema registry (docs/clients/SCHEMA_REGISTRY.md): its state in the topic `_schemas`, and its rules.
+//! The schema registry (docs/build/SCHEMA_REGISTRY.md): its state in the topic `_schemas`, and its rules.
 //!
 //! Every broker follows the topic into an [`Image`]. A [`Query`] is answered from that. A [`Change`] is decided by the
 //! topic's leader, and appended only if the log still ends where the image did. `service` has all the I/O.

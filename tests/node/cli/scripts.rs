@@ -412,7 +412,7 @@ fn each_kernel_setting_has_its_reason_and_the_values_asked_for() {
 
 #[test]
 fn the_manual_lists_each_kernel_setting() {
-    let (text, manual) = (checkout("tuning/sysctl.d/90-corelog.conf"), checkout("docs/operate/TUNING.md"));
+    let (text, manual) = (checkout("tuning/sysctl.d/90-corelog.conf"), checkout("docs/deploy/TUNING.md"));
     for (key, value) in text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(" = ")) {
         let row = manual.lines().find(|line| line.starts_with('|') && line.contains(&format!("`{key}`")));
         assert!(row.is_some_and(|row| row.contains(value)), "{key} = {value}");

@@ -207,7 +207,7 @@ impl World {
         self.nodes.iter_mut().for_each(|node| node.disk.needs_recovery = true);
     }
 
-    /// Restores, empties or replaces a disk, under the conditions that docs/cluster/RESTORING_A_VOTER.md names.
+    /// Restores, empties or replaces a disk, under the conditions that docs/recover/RESTORING_A_VOTER.md names.
     fn lose_disk(&mut self, node: usize) {
         let durable = |disk: &Disk| Disk { batches: disk.durable().to_vec(), ..disk.clone() };
         let old = durable(&self.nodes[node].disk);

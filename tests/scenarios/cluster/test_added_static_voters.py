@@ -1,4 +1,4 @@
-"""An only voter gets two more in `controller.quorum.voters`, as when a pool grows under Strimzi (docs/cluster/RESTORING_A_VOTER.md)."""
+"""An only voter gets two more in `controller.quorum.voters`, as when a pool grows under Strimzi (docs/recover/RESTORING_A_VOTER.md)."""
 
 import shutil
 

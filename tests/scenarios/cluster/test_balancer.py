@@ -1,4 +1,4 @@
-"""`corelog node` and the balancer (docs/cluster/NODES.md, docs/cluster/BALANCING.md)."""
+"""`corelog node` and the balancer (docs/operate/NODES.md, docs/operate/BALANCING.md)."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Voters that move, stall, are formatted again or are lost for good (docs/cluster/CONTROLLERS.md, docs/cluster/RESTORING_A_VOTER.md)."""
+"""Voters that move, stall, are formatted again or are lost for good (docs/operate/CONTROLLERS.md, docs/recover/RESTORING_A_VOTER.md)."""
 
 import json
 import os

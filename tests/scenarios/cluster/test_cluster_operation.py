@@ -1,4 +1,4 @@
-"""Operating a cluster (docs/cluster/BROKERS.md): reassignments, elections, metrics, health, doctor, scripts/cluster.sh."""
+"""Operating a cluster (docs/operate/BROKERS.md): reassignments, elections, metrics, health, doctor, scripts/cluster.sh."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Outages of all replicas, with lost page caches and replaced disks: unclean recovery, and the rows of docs/operate/DURABILITY.md.
+"""Outages of all replicas, with lost page caches and replaced disks: unclean recovery, and the rows of docs/concepts/DURABILITY.md.
 
 Except on a loop device, a lost page cache is imitated by kill -9 and cutting the end off a segment. The brokers do not
 sync, as in a cluster across racks: otherwise the journal would restore that end."""

@@ -1,4 +1,4 @@
-"""`corelog cluster-setup`: docs/cluster/SECURED_CLUSTER.md and the printed steps, run as they are written."""
+"""`corelog cluster-setup`: docs/secure/SECURED_CLUSTER.md and the printed steps, run as they are written."""
 
 import json
 import re
@@ -16,7 +16,7 @@ from harness.process import run
 
 pytestmark = [pytest.mark.corelog, pytest.mark.container]
 
-PAGE = "docs/cluster/SECURED_CLUSTER.md"
+PAGE = "docs/secure/SECURED_CLUSTER.md"
 HOSTS = [f"kafka{number}.example.com" for number in (1, 2, 3, 4)]
 #: What the steps need of the package and of systemd.
 ON_A_NODE = {

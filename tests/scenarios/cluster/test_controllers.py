@@ -1,4 +1,4 @@
-"""Clusters of corelog alone (docs/cluster/CONTROLLERS.md): from nothing, grown out of a standalone node, with lost disks, secured."""
+"""Clusters of corelog alone (docs/operate/CONTROLLERS.md): from nothing, grown out of a standalone node, with lost disks, secured."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""The replication factor and the minimum ISR that a new cluster stores (docs/cluster/REPLICATION.md#defaults)."""
+"""The replication factor and the minimum ISR that a new cluster stores (docs/concepts/REPLICATION.md#defaults)."""
 
 import pytest
 

@@ -78,7 +78,7 @@ def test_sections_named_in_messages_exist():
 
 
 def test_each_row_of_the_durability_table_names_scenarios_that_exist():
-    parts = (DOCS / "operate" / "DURABILITY.md").read_text(), (ROOT / "tests" / "README.md").read_text().split("## Durability")[1]
+    parts = (DOCS / "concepts" / "DURABILITY.md").read_text(), (ROOT / "tests" / "README.md").read_text().split("## Durability")[1]
     table, tests = (re.findall(r"^\| (\d+) \|(.*)", part, re.MULTILINE) for part in parts)
     named = [(row, *name) for row, text in tests for name in re.findall(r"`([\w/]+\.py)::(\w+)`", text)]
     assert table and {row for row, _ in table} == {row for row, *_ in named}
@@ -113,7 +113,7 @@ def test_every_link_of_the_site_resolves(tmp_path):
 
 def test_the_compatibility_page_has_the_text_of_its_template():
     parts = re.split(r"@[A-Z]+@", (ROOT / "tests" / "compat" / "page.md").read_text())
-    page = (DOCS / "start" / "COMPATIBILITY.md").read_text()
+    page = (DOCS / "reference" / "COMPATIBILITY.md").read_text()
     assert re.fullmatch(".*".join(map(re.escape, parts)), page, re.DOTALL), "edit the template, and run scripts/dev/compat.sh"
 
 
@@ -131,7 +131,7 @@ def test_metrics_named_in_pages_exist():
 
 
 def test_the_sizing_examples_show_the_real_output(shell):
-    for example in manual.blocks("docs/operate/SIZING.md", "console"):
+    for example in manual.blocks("docs/deploy/SIZING.md", "console"):
         command, *shown = example.replace("\\\n", "").removesuffix("...\n").splitlines()
         assert shell(command.removeprefix("$ "))[: len(shown)] == shown
 
@@ -139,7 +139,7 @@ def test_the_sizing_examples_show_the_real_output(shell):
 def test_sizing_uses_the_published_cpu_figures():
     source = (ROOT / "src" / "cli" / "src" / "tools" / "size" / "cpu.rs").read_text()
     used = {figure for figure in re.findall(r"\d+\.\d+", source) if not figure.endswith(".0")}
-    assert used and used - set(re.findall(r"\d+\.\d+", (DOCS / "operate" / "SIZING.md").read_text())) == set()
+    assert used and used - set(re.findall(r"\d+\.\d+", (DOCS / "deploy" / "SIZING.md").read_text())) == set()
 
 
 def test_no_command_block_of_the_readme_is_left_untested():
@@ -161,8 +161,8 @@ def test_the_cluster_of_the_readme(shell):
 
 
 def test_the_first_steps_and_the_commands_that_build_on_them(shell):
-    pages = "start/FIRST_STEPS operate/CONFIGURATION clients/RETENTION clients/GROUPS clients/SHARE clients/TRANSACTIONS operate/MONITORING".split()
-    pages += ["clients/STREAMS", "operate/DURABILITY", "operate/TROUBLESHOOTING"]
+    pages = "start/FIRST_STEPS operate/CONFIGURATION build/RETENTION build/GROUPS build/SHARE build/TRANSACTIONS operate/MONITORING".split()
+    pages += ["build/STREAMS", "concepts/DURABILITY", "recover/TROUBLESHOOTING"]
     lines = shell(START_NODE + commands("README.md", "first-records") + "".join(commands(f"docs/{page}.md", "running-node") for page in pages))
     assert {"alice\tbook", "bob\tlamp", "hello"} <= set(lines)
     manual.assert_shows("docs/start/FIRST_STEPS.md", "running-node", "\n".join(lines))
@@ -175,13 +175,13 @@ def test_a_node_with_a_properties_file(shell):
 
 
 def test_a_large_record_end_to_end(shell):
-    assert shell(START_NODE + commands("docs/clients/LARGE_RECORDS.md", "large-records"))[-1] == "10000001"
+    assert shell(START_NODE + commands("docs/build/LARGE_RECORDS.md", "large-records"))[-1] == "10000001"
 
 
 def test_the_schema_tools(shell):
     start = START_NODE.replace("exec corelog", "exec corelog --override corelog.registry.listener=127.0.0.1:8081").replace("9092", "8081")
-    assert shell(start + commands("docs/operate/SCHEMA_TOOLS.md", "schema-tools"))[-1] == '{"item":"book"}'
+    assert shell(start + commands("docs/build/SCHEMA_TOOLS.md", "schema-tools"))[-1] == '{"item":"book"}'
 
 
 def test_the_secured_node(shell):
-    assert "hello" in shell(commands("docs/security/SECURITY.md", "secured-node") + UNTIL_STOPPED)
+    assert "hello" in shell(commands("docs/secure/SECURITY.md", "secured-node") + UNTIL_STOPPED)

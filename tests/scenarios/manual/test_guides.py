@@ -38,7 +38,7 @@ def read(node, count):
 
 @pytest.mark.parametrize(("language", "name"), [("java", "Shop.java"), ("python", "shop.py"), ("go", "shop.go")])
 def test_an_application(node, language, name):
-    page, address, source = "docs/clients/APPLICATIONS.md", {"localhost:9092": node.address}, node.directory / name
+    page, address, source = "docs/build/APPLICATIONS.md", {"localhost:9092": node.address}, node.directory / name
     node.format_by("corelog")
     node.start("corelog")
     manual.follow(page, "topic", node.directory, address)
@@ -110,14 +110,14 @@ def test_a_full_disk(make_disk, node):
 
     assert takes_a_record() and not all(takes_a_record() for _ in range(200))
     changes = {"sudo ": "", "/var/lib/corelog": data, "localhost:9092": node.address}
-    assert "orders-0" in manual.follow("docs/operate/LOG_DIRS.md", "full-disk", node.directory, changes)
+    assert "orders-0" in manual.follow("docs/recover/DISKS.md", "full-disk", node.directory, changes)
     eventually(takes_a_record, "writes resume")
     producer.close()
 
 
 @pytest.mark.container
 def test_a_production_cluster_and_its_upgrade(network):
-    setup, upgrade, workstation = "docs/start/PRODUCTION.md", "docs/operate/UPGRADING.md", network.workstation
+    setup, upgrade, workstation = "docs/deploy/PRODUCTION.md", "docs/operate/UPGRADING.md", network.workstation
     for host in HOSTS[:3]:
         add_machine(network, host)
     # The workstation cannot enter the machines, so its ssh leaves each command for the test to run there.

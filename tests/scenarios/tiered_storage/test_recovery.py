@@ -1,4 +1,4 @@
-"""What a recovery keeps (docs/operate/AFTER_A_RECOVERY.md)."""
+"""What a recovery keeps (docs/recover/AFTER_A_RECOVERY.md)."""
 
 import json
 import shlex
@@ -37,7 +37,7 @@ from scenarios.tiered_storage.test_tiered_disasters import (  # noqa: F401: fixt
 )
 
 pytestmark = pytest.mark.corelog
-PAGE = ROOT / "docs/operate/AFTER_A_RECOVERY.md"
+PAGE = ROOT / "docs/recover/AFTER_A_RECOVERY.md"
 LOCAL = {"remote_storage_enable": "false"}
 
 

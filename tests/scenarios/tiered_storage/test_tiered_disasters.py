@@ -1,4 +1,4 @@
-"""Who owns the object store, and what comes back from it (docs/operate/TIERED_DISASTERS.md)."""
+"""Who owns the object store, and what comes back from it (docs/recover/TIERED_DISASTERS.md)."""
 
 import os
 import shlex
@@ -20,7 +20,7 @@ from harness.process import run
 from harness.tiered import EARLIEST, EARLIEST_LOCAL, LATEST, QUICK, Standalone, Topic, catalog, health, plugin_properties, value, warnings
 
 pytestmark = pytest.mark.corelog
-PAGE = ROOT / "docs/operate/TIERED_DISASTERS.md"
+PAGE = ROOT / "docs/recover/TIERED_DISASTERS.md"
 RELEASED = ROOT / "tests/vectors/tiered-0.2.0.tar.xz"
 CATALOG = {"corelog.remote.catalog.interval.ms": 100, "offsets.topic.num.partitions": 1}
 

@@ -1,5 +1,5 @@
 //! The end of a tiered seed: the cluster loses more than replication can make up for, and the operator does what
-//! docs/operate/TIERED_DISASTERS.md says. What was in the store must stay there, and its offsets are not used again.
+//! docs/recover/TIERED_DISASTERS.md says. What was in the store must stay there, and its offsets are not used again.
 
 use crate::cluster::Cluster;
 use crate::coverage::count;

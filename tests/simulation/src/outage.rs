@@ -63,7 +63,7 @@ pub async fn tear_journal_commit(node: &Node) {
 }
 
 /// One of three voters loses its disk during an outage, is formatted with `--standalone`, and starts first. The others may
-/// exit, but keep their metadata. Then the operator does what docs/cluster/RESTORING_A_VOTER.md says.
+/// exit, but keep their metadata. Then the operator does what docs/recover/RESTORING_A_VOTER.md says.
 pub async fn reformat_first(cluster: &Cluster) {
     let voters = Vec::from_iter(cluster.nodes.iter().filter(|node| node.is_controller));
     let stranger = pick(&voters);

@@ -60,7 +60,7 @@ pub async fn take_over(cluster: Rc<Cluster>) -> Option<Taken> {
     generation.map(|_| Taken { at_ms: clock::now().wall.0, remote: (0..PARTITIONS).map(remote).collect() })
 }
 
-/// Checks what the cluster has done meanwhile. Then it does what docs/operate/TIERED_DISASTERS.md says, on all brokers.
+/// Checks what the cluster has done meanwhile. Then it does what docs/recover/TIERED_DISASTERS.md says, on all brokers.
 pub async fn give_back(cluster: &Cluster, taken: Taken) {
     let store = cluster.store.as_ref().expect("a store");
     for partition in 0..PARTITIONS {

@@ -1,5 +1,5 @@
 //! A disaster that brings back an old state, whose retention is shorter than the present one. No object may leave the store until
-//! the operator accepts the recovery, and no offset or producer id is given again (docs/operate/AFTER_A_RECOVERY.md).
+//! the operator accepts the recovery, and no offset or producer id is given again (docs/recover/AFTER_A_RECOVERY.md).
 
 use crate::cluster::Cluster;
 use crate::coverage::count;

@@ -1,4 +1,4 @@
-# An example for production. docs/start/KUBERNETES.md says how to make its two secrets.
+# An example for production. docs/deploy/KUBERNETES.md says how to make its two secrets.
 image:
   repository: registry.example.com/corelog
 

@@ -41,7 +41,7 @@ pub fn add_advice(report: &mut Report, config: &Config) {
         report.note("recovery", "hold", &now, &format!("run {}", command(config, "accept-recovery")));
         if hold["has_unserved"] == true {
             let now = "the object store has acknowledged records that no client can read";
-            report.note("recovery", "other history", now, "see docs/operate/AFTER_A_RECOVERY.md");
+            report.note("recovery", "other history", now, "see docs/recover/AFTER_A_RECOVERY.md");
         }
     }
     if let Some(count @ 1..) = advice["needed_stray_logs"].as_u64() {

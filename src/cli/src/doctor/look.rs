@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 const OPEN_FILES_WANTED: u64 = 100_000;
 /// Below this much free space a log directory is soon full.
 const FREE_SHARE_MIN: f64 = 0.15;
-/// Below this, many clients that come back at once find no place in the queue (docs/operate/TUNING.md).
+/// Below this, many clients that come back at once find no place in the queue (docs/deploy/TUNING.md).
 const BACKLOG_OF_A_CROWD: i32 = 1024;
 /// From here on the second profile is the better one.
 const MUCH_MEMORY_BYTES: u64 = 128 << 30;

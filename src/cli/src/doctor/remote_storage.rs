@@ -76,7 +76,7 @@ fn examine_owner(report: &mut Report, config: &Config, storage: &RemoteStorage) 
         Ok(Standing::ReadOnly(why)) => (format!("not this broker: {why}"), false),
         Err(_) => return,
     };
-    report.compare(AREA, "the store's owner", &now, "this cluster", fits, "see docs/operate/TIERED_DISASTERS.md");
+    report.compare(AREA, "the store's owner", &now, "this cluster", fits, "see docs/recover/TIERED_DISASTERS.md");
 }
 
 /// The broker may have other credentials than this user, and has errors that a probe does not meet.

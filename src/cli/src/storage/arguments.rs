@@ -43,7 +43,7 @@ pub struct RecoverQuorumArguments {
     /// Only show what would be done
     #[arg(long, group = "mode")]
     pub dry_run: bool,
-    /// Change the metadata log. Read "A majority of voters is lost" in docs/cluster/CONTROLLERS.md first
+    /// Change the metadata log. Read "A majority of voters is lost" in docs/recover/LOST_QUORUM.md first
     #[arg(long, group = "mode")]
     pub execute: bool,
 }

@@ -90,7 +90,7 @@ fn second_cluster_warning(arguments: &FormatArguments, config: &Config) -> Optio
              controller.quorum.bootstrap.servers also names {}. That is right for the first node only. Format the other \
              controllers with --no-initial-controllers --cluster-id {}. If this is not the first node, do not start it: \
              empty its log directories, and format it in that way with the first node's cluster id. See \"Start a \
-             cluster\" in docs/cluster/CONTROLLERS.md",
+             cluster\" in docs/operate/CONTROLLERS.md",
             config.node.node_id,
             others.join(", "),
             arguments.cluster_id.trim()

@@ -18,7 +18,7 @@ const FETCH_GAP: Duration = Duration::from_secs(2);
 const CLUSTER_ID_CHARS_MAX: usize = 64;
 /// DescribeCluster's `EndpointType` of controllers.
 const CONTROLLERS: i8 = 2;
-const MANUAL: &str = "docs/cluster/CONTROLLERS.md";
+const MANUAL: &str = "docs/operate/CONTROLLERS.md";
 
 /// The request whose response [`QuorumView::of`] reads.
 pub fn describe_quorum_request() -> DescribeQuorumRequest {

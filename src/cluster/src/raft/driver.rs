@@ -73,7 +73,7 @@ pub enum ObserverError {
     WrongCluster { reason: String },
     #[error(
         "{conflict}. The quorum was recovered from a shorter metadata log than this broker's. To give up the changes \
-         that only this broker has, remove {dir}; read \"A majority of voters is lost\" in docs/cluster/CONTROLLERS.md \
+         that only this broker has, remove {dir}; read \"A majority of voters is lost\" in docs/recover/LOST_QUORUM.md \
          first"
     )]
     QuorumRecovered { conflict: String, dir: PathBuf },

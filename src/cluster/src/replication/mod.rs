@@ -1,5 +1,5 @@
 //! The decisions of replication, pure: who is in sync, how far the high watermark may go, what a follower fetches next.
-//! `shard::replication` sends the requests. See docs/cluster/REPLICATION.md.
+//! `shard::replication` sends the requests. See docs/concepts/REPLICATION.md.
 
 mod compaction;
 mod fetch_session;

@@ -1,4 +1,4 @@
-//! The schema registry's listener (docs/clients/SCHEMA_REGISTRY.md), on the first core.
+//! The schema registry's listener (docs/build/SCHEMA_REGISTRY.md), on the first core.
 //!
 //! [`login`] finds the user of a request, [`routes`] turns it into a query or a change, and the crate `registry`
 //! authorizes and answers that.

@@ -1,5 +1,5 @@
 //! `corelog-disk-marker`: evidence that a voter's files are the ones it last wrote
-//! (docs/cluster/RESTORING_A_VOTER.md). The file names its own inode and birth time, so a restored copy
+//! (docs/recover/RESTORING_A_VOTER.md). The file names its own inode and birth time, so a restored copy
 //! contradicts itself. Apache Kafka ignores it.
 
 use super::{QUORUM_STATE, StoreError};

@@ -1,4 +1,4 @@
-//! What a principal may do, by the rules of Kafka's `StandardAuthorizer` (docs/security/AUTHORIZATION.md).
+//! What a principal may do, by the rules of Kafka's `StandardAuthorizer` (docs/secure/AUTHORIZATION.md).
 
 mod filter;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The audit log (docs/security/AUDIT.md): one JSON line per refused request, failed login and administrative change.
+//! The audit log (docs/secure/AUDIT.md): one JSON line per refused request, failed login and administrative change.
 
 mod entry;
 mod log;

@@ -1,4 +1,4 @@
-//! SASL GSSAPI (RFC 4752) on the system's MIT Kerberos, for brokers and for clients (docs/security/KERBEROS.md).
+//! SASL GSSAPI (RFC 4752) on the system's MIT Kerberos, for brokers and for clients (docs/secure/KERBEROS.md).
 
 mod acceptor;
 mod initiator;

@@ -1,4 +1,4 @@
-//! The broker's side of SASL (docs/security/SASL.md): the mechanisms, what each listener enables, and one
+//! The broker's side of SASL (docs/secure/SASL.md): the mechanisms, what each listener enables, and one
 //! connection's session.
 
 mod gs2;

@@ -1,4 +1,4 @@
-//! TLS by Kafka's `ssl.*` keys (docs/security/TLS.md): key and trust stores in, rustls configurations and
+//! TLS by Kafka's `ssl.*` keys (docs/secure/TLS.md): key and trust stores in, rustls configurations and
 //! principals out.
 //! Loading reads files and blocks.
 

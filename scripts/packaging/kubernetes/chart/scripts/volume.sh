@@ -97,7 +97,7 @@ prepare_volume() {
     if [[ $roles == *controller ]]; then
       ! voter_survives || break
       waits "Not formatting: node $node has lost its volume, and no controller runs with the metadata. Without that, ALL topics \
-would be lost. Start the other nodes, bring the volume back and delete the pod, or copy the metadata: docs/start/KUBERNETES.md#a-lost-volume"
+would be lost. Start the other nodes, bring the volume back and delete the pod, or copy the metadata: docs/deploy/KUBERNETES.md#a-lost-volume"
     else
       waits "Not formatting: node $node has lost its volume, and no running broker has a replica, or the controllers are down. \
 Start the other nodes, bring the volume back and delete the pod, or give up its data: kubectl -n $POD_NAMESPACE patch configmap $record -p '{\"data\":{\"node-$node\":null}}'"

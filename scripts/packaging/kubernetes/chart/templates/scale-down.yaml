@@ -88,7 +88,7 @@ spec:
         variables.drained != oldObject.metadata.?annotations[?'corelog/drained'].orValue('')
   validations:
     - expression: "!variables.shrinks || variables.isDrained"
-      message: Brokers must be drained before they are removed. Use helm upgrade, or see docs/start/KUBERNETES.md#add-or-remove-brokers
+      message: Brokers must be drained before they are removed. Use helm upgrade, or see docs/deploy/KUBERNETES.md#add-or-remove-brokers
     {{- /* The count here may be that of a refused change, and so lower than the cluster's. */}}
     - expression: >-
         request.?subResource.orValue('') != 'scale' || variables.replicas in [0, int(oldObject.spec.?replicas.orValue(0))] ||

@@ -1,4 +1,4 @@
-//! `corelog accept-recovery` (docs/operate/AFTER_A_RECOVERY.md).
+//! `corelog accept-recovery` (docs/recover/AFTER_A_RECOVERY.md).
 
 use super::session::{Session, Target};
 use super::{apply, observe};
@@ -86,7 +86,7 @@ fn accept(session: &mut Session<'_, '_>, flags: Flags) -> Result<(), ToolError> 
     }
     if !unserved.is_empty() && !give_up_unserved {
         return session.refuse(
-            "Nothing was changed. Copy the records that are not served (docs/operate/AFTER_A_RECOVERY.md), then add \
+            "Nothing was changed. Copy the records that are not served (docs/recover/AFTER_A_RECOVERY.md), then add \
              --give-up-unserved.",
         );
     }

@@ -83,7 +83,7 @@ impl Quorum {
     pub fn objection_to_removal(&self, node: i32, allows_fewer_voters: bool) -> Option<String> {
         if self.voters.get(&node)?.is_zero() {
             return Some(format!(
-                "Node {node} is a voter of a static quorum (controller.quorum.voters), whose voters cannot change. See docs/cluster/CONTROLLERS.md."
+                "Node {node} is a voter of a static quorum (controller.quorum.voters), whose voters cannot change. See docs/operate/CONTROLLERS.md."
             ));
         }
         let loses_redundancy = self.voters.len() == REDUNDANT_VOTERS && self.running.contains_key(&node);

@@ -1,4 +1,4 @@
-//! `corelog give-up-voter` (docs/cluster/RESTORING_A_VOTER.md).
+//! `corelog give-up-voter` (docs/recover/RESTORING_A_VOTER.md).
 
 use super::{config_of_existing, failed};
 use crate::arguments::NodeArguments;

@@ -1,4 +1,4 @@
-//! `schemas export`. The document is described in docs/operate/SCHEMA_TOOLS.md.
+//! `schemas export`. The document is described in docs/build/SCHEMA_TOOLS.md.
 
 use super::inspect::{fetch_version, subjects, version_numbers};
 use super::{Session, items};

@@ -1,4 +1,4 @@
-//! `corelog schemas`, for corelog's registry or any other with Confluent's API. See docs/operate/SCHEMA_TOOLS.md.
+//! `corelog schemas`, for corelog's registry or any other with Confluent's API. See docs/build/SCHEMA_TOOLS.md.
 
 mod export;
 mod import;

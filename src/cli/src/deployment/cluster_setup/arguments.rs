@@ -17,7 +17,7 @@ Examples:
   corelog cluster-setup create 10.0.1.5,rack=a 10.0.2.5,rack=b 10.0.3.5,rack=c
   corelog cluster-setup create localhost localhost localhost
 
-See docs/cluster/SECURED_CLUSTER.md.";
+See docs/secure/SECURED_CLUSTER.md.";
 
 /// What `cluster-setup` takes.
 #[derive(Debug, Args)]

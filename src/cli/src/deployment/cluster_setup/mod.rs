@@ -1,4 +1,4 @@
-//! `corelog cluster-setup`: the files of a cluster, from its host names (docs/cluster/SECURED_CLUSTER.md).
+//! `corelog cluster-setup`: the files of a cluster, from its host names (docs/secure/SECURED_CLUSTER.md).
 //!
 //! It connects to nothing. Each command makes all its files in memory before it writes the first.
 

@@ -46,7 +46,7 @@ pub struct ServerProperties {
 
 pub fn server(cluster: &Cluster, node: &Node) -> Result<ServerProperties, String> {
     let mut text = PropertiesText::default();
-    text.comment("Written by corelog cluster-setup: see docs/cluster/SECURED_CLUSTER.md.");
+    text.comment("Written by corelog cluster-setup: see docs/secure/SECURED_CLUSTER.md.");
     text.set("node.id", node.id);
     text.set("process.roles", node.roles.name());
     if let Some(rack) = node.rack.as_ref().filter(|_| node.is_broker()) {
@@ -109,7 +109,7 @@ fn add_quorum(text: &mut PropertiesText, cluster: &Cluster, node: &Node) {
 fn add_timeouts(text: &mut PropertiesText, cluster: &Cluster) {
     // They only fit together: a heartbeat interval that suits the default session could outlast the short one.
     if cluster.has_short_timeouts && SHORT_TIMEOUTS.iter().all(|(key, _)| !cluster.overrides.contains_key(*key)) {
-        text.comment("A silent broker is replaced in 3 s. Change these together: see docs/cluster/REPLICATION.md.");
+        text.comment("A silent broker is replaced in 3 s. Change these together: see docs/concepts/REPLICATION.md.");
         for (key, ms) in SHORT_TIMEOUTS {
             text.set(key, ms);
         }

@@ -221,7 +221,7 @@ pub fn limits(cluster: &Cluster) -> Vec<String> {
     if cluster.replicas < 3 && !cluster.overrides.contains_key("default.replication.factor") {
         limits.push(format!(
             "The replication factor is {} and min.insync.replicas is 1, so one lost disk can lose records. See \"Add a \
-             node\" in docs/cluster/SECURED_CLUSTER.md.",
+             node\" in docs/secure/SECURED_CLUSTER.md.",
             cluster.replicas
         ));
     }

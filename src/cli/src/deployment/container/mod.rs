@@ -1,4 +1,4 @@
-//! The entry point of the container images (docs/start/CONTAINERS.md).
+//! The entry point of the container images (docs/deploy/CONTAINERS.md).
 //!
 //! The default image runs `corelog env:`. `env:` stands wherever a properties file does, so every command in the
 //! container sees the node's configuration and no file with secrets has to be written. The drop-in image writes the

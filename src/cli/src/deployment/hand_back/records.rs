@@ -202,7 +202,7 @@ pub fn recovering_voter(node: &Node<'_>) -> Vec<String> {
         )),
         Ok(Verdict::Superseded) => Some(
             "Another quorum has replaced the one in this metadata log, and Kafka would run the old one. See \
-             docs/cluster/CONTROLLERS.md."
+             docs/operate/CONTROLLERS.md."
                 .into(),
         ),
         Err(error) => Some(unreadable(&dir, error)),

@@ -1,4 +1,4 @@
-//! Broker CPU in seconds per GB. Every figure is a result of the bench, and a test finds it in docs/operate/SIZING.md.
+//! Broker CPU in seconds per GB. Every figure is a result of the bench, and a test finds it in docs/deploy/SIZING.md.
 
 use super::arguments::{ProducerCodec, SizeArguments};
 

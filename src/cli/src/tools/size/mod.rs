@@ -1,4 +1,4 @@
-//! `corelog size`: the cluster that a workload needs, and how it was calculated (docs/operate/SIZING.md).
+//! `corelog size`: the cluster that a workload needs, and how it was calculated (docs/deploy/SIZING.md).
 
 mod arguments;
 mod capacity;

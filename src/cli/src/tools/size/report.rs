@@ -163,7 +163,7 @@ fn division(plan: &Plan) -> Vec<Row> {
 fn notes(plan: &Plan) -> Vec<String> {
     let mut notes = Vec::new();
     if plan.input.replicas == 1 {
-        notes.push("With one replica, a failed disk loses its records (docs/operate/DURABILITY.md).".to_owned());
+        notes.push("With one replica, a failed disk loses its records (docs/concepts/DURABILITY.md).".to_owned());
     }
     if plan.replica_bytes() > plan.input.disk_bytes / 4.0 {
         let replica = size(plan.replica_bytes());
@@ -172,7 +172,7 @@ fn notes(plan: &Plan) -> Vec<String> {
         ));
     }
     if plan.demand.batch_bytes > BATCH_BYTES_DEFAULT_MAX {
-        notes.push("These batches exceed the default max.message.bytes (docs/clients/LARGE_RECORDS.md).".to_owned());
+        notes.push("These batches exceed the default max.message.bytes (docs/build/LARGE_RECORDS.md).".to_owned());
     }
     if plan.demand.batch_bytes * plan.input.partitions_per_request < SMALL_REQUEST_BYTES {
         notes.push("For batches this small, CPU is probably overestimated and network underestimated.".to_owned());
@@ -182,7 +182,7 @@ fn notes(plan: &Plan) -> Vec<String> {
             "Uploads' CPU is not included. While the object store is down, the disks fill: leave room.".to_owned(),
         );
     }
-    notes.push("CPU costs are bench results from two virtual AMD EPYC CPUs (docs/operate/SIZING.md).".to_owned());
+    notes.push("CPU costs are bench results from two virtual AMD EPYC CPUs (docs/deploy/SIZING.md).".to_owned());
     notes
 }
 

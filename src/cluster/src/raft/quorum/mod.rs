@@ -161,7 +161,7 @@ impl Quorum {
                     tracing::error!(
                         dir = %self.dir.display(),
                         "{why}. Nothing was changed; see {}",
-                        with_installed_paths("docs/cluster/RESTORING_A_VOTER.md")
+                        with_installed_paths("docs/recover/RESTORING_A_VOTER.md")
                     );
                     state.last_error = Some(why);
                 }

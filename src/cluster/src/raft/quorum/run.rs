@@ -20,7 +20,7 @@ const IDLE_CONNECTIONS_MAX: usize = 16;
 const RECOVERY_WARNING_INTERVAL: Duration = Duration::from_secs(15);
 
 const SUPERSEDED: &str = "another quorum has replaced the one in this controller's metadata log, so it takes no part. \
-                          Stop it, empty its metadata log and add it as a new voter (docs/cluster/CONTROLLERS.md)";
+                          Stop it, empty its metadata log and add it as a new voter (docs/operate/CONTROLLERS.md)";
 
 /// What was last logged or told to the host.
 #[derive(Default)]
@@ -172,7 +172,7 @@ impl Quorum {
             reported.recovery_warned_at = Some(now);
             let message = with_installed_paths(
                 "this controller's metadata log is new or restored, and it is waiting for the other voters. Start them; \
-                 if they are lost, see \"Restored and emptied disks\" in docs/cluster/RESTORING_A_VOTER.md",
+                 if they are lost, see \"Restored and emptied disks\" in docs/recover/RESTORING_A_VOTER.md",
             );
             tracing::warn!(dir = %self.dir.display(), "{message}");
         }

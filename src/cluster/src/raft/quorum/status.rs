@@ -32,7 +32,7 @@ pub struct QuorumStatus {
     pub observers: usize,
     /// The latest voters are not known to be committed; false except on the leader.
     pub uncommitted_voter_change: bool,
-    /// The disk is new or was restored, and the replica has not caught up yet (docs/cluster/RESTORING_A_VOTER.md).
+    /// The disk is new or was restored, and the replica has not caught up yet (docs/recover/RESTORING_A_VOTER.md).
     pub recovering: bool,
     /// Only while it is recovering and there is no leader.
     pub awaited: Option<AwaitedVoters>,

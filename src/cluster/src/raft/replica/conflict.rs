@@ -1,6 +1,6 @@
 //! Leaders whose log contradicts committed records of this one: a voter was formatted again, or the quorum was recovered
 //! after the loss of its majority. The cluster id is the same, and epochs and offsets may be too
-//! (docs/cluster/RESTORING_A_VOTER.md).
+//! (docs/recover/RESTORING_A_VOTER.md).
 
 use super::{Action, BatchSummary, LeaderHint, LogPosition, Replica, ReplicaKey, Response, Role};
 use corelog_base::{BrokerId, ErrorCode, LeaderEpoch, Offset, TimestampMs};

@@ -1,6 +1,6 @@
 //! A replica whose disk is empty or was restored. It may have forgotten votes and acknowledged records, so it neither
 //! votes nor acknowledges until the other voters have shown it what it could have promised
-//! (docs/cluster/RESTORING_A_VOTER.md).
+//! (docs/recover/RESTORING_A_VOTER.md).
 //!
 //! An operator may give up a voter that is silent. Invariants: the elected log has records, and is at least as up to date
 //! as that of every voter that was not given up. A voter that answers again is no longer given up.

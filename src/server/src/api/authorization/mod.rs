@@ -1,4 +1,4 @@
-//! Authorization (docs/security/AUTHORIZATION.md). [`table`] lists what each API checks and names its guard. A guard
+//! Authorization (docs/secure/AUTHORIZATION.md). [`table`] lists what each API checks and names its guard. A guard
 //! runs before the handler, in the same poll and so under the same metadata image. It refuses the request, or takes out
 //! the items that are denied and adds their errors to the handler's response. Without an authorizer no guard runs.
 

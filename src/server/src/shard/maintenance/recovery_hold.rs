@@ -1,5 +1,5 @@
 //! After a recovery, retention spares the inherited records until an operator accepts the result
-//! (docs/operate/AFTER_A_RECOVERY.md). `corelog_metadata::recovery` has the invariants.
+//! (docs/recover/AFTER_A_RECOVERY.md). `corelog_metadata::recovery` has the invariants.
 
 use crate::partition::Partition;
 use crate::shard::Shard;

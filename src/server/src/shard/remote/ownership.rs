@@ -145,7 +145,7 @@ impl Ownership {
 fn read_only(why: &NotOwner) -> String {
     format!(
         "this broker only reads the object store, because {why}. It uploads and deletes nothing, so its disks fill: \
-         see docs/operate/TIERED_DISASTERS.md"
+         see docs/recover/TIERED_DISASTERS.md"
     )
 }
 

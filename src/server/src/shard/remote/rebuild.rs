@@ -137,7 +137,7 @@ impl Metadata {
                 }
                 return Err(format!(
                     "the object store has other records before offset {} than this log, which may be from a snapshot of the \
-                     disk. Both are kept until you choose: see docs/operate/TIERED_DISASTERS.md",
+                     disk. Both are kept until you choose: see docs/recover/TIERED_DISASTERS.md",
                     end.offset
                 ));
             }

@@ -1,5 +1,5 @@
 //! A member's replicas that cannot do their job: finding them, and repairing them on their core.
-//! `node::member::repairs` says when. See docs/cluster/UNHEALTHY_REPLICAS.md.
+//! `node::member::repairs` says when. See docs/recover/UNHEALTHY_REPLICAS.md.
 
 mod decisions;
 mod detection;

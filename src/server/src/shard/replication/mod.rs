@@ -1,5 +1,5 @@
 //! Replication on one core: the fetchers of the partitions it follows, and for those it leads the followers' sessions and
-//! the requests that change the ISR. See docs/cluster/REPLICATION.md.
+//! the requests that change the ISR. See docs/concepts/REPLICATION.md.
 
 pub(super) mod admission;
 mod alter_partition;

@@ -87,7 +87,7 @@ pub fn of_node(node: BrokerId, health: &Value, server: &str, is_visible: &dyn Fn
         let (path, ms) = (text(&dir["path"]), &dir["sync_ms"]);
         let message =
             format!("A sync in {path} on node {node} takes {ms} ms. Consumers and acks=all wait for that disk.");
-        let advice = "Use a faster disk, or put replicas in two racks. See docs/operate/DURABILITY.md#a-slow-disk.";
+        let advice = "Use a faster disk, or put replicas in two racks. See docs/concepts/DURABILITY.md#a-slow-disk.";
         add(Severity::Note, "log_dir_slow", message, advice);
     }
     if let [core, ..] = items(health, "silent_cores") {
@@ -117,7 +117,7 @@ pub fn of_node(node: BrokerId, health: &Value, server: &str, is_visible: &dyn Fn
         );
     }
     for (key, kind, problem, advice) in [
-        ("replica_faults", "fault", "unhealthy_replica", "See docs/cluster/UNHEALTHY_REPLICAS.md."),
+        ("replica_faults", "fault", "unhealthy_replica", "See docs/recover/UNHEALTHY_REPLICAS.md."),
         ("log_warnings", "kind", "log_warning", "See docs/reference/HEALTH.md#warnings-about-logs."),
     ] {
         for log in items(health, key).iter().take(LOGS_NAMED_MAX) {
