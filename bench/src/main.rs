@@ -66,7 +66,7 @@ enum Command {
     Workload(Box<workload::Workload>),
     /// Runs the workloads of a file on corelog, Apache Kafka and the floors (bare I/O loops), interleaved.
     Campaign(campaign::Args),
-    /// Measures the tables of bench/RESULTS.md, docs/concepts/PERFORMANCE.md and the README, and writes them.
+    /// Measures the tables of bench/RESULTS.md and docs/concepts/PERFORMANCE.md, and writes them.
     Publish(campaign::PublishArgs),
     /// Renders campaign results as tables and plots.
     Report(campaign::ReportArgs),

@@ -91,11 +91,26 @@ def test_the_index_lists_every_page():
     assert set(DOCS.rglob("*.md")) - listed == {index}
 
 
+def test_folders_and_titles_agree_with_the_index():
+    for part in (DOCS / "README.md").read_text().split("\n## ")[1:]:
+        folder = part.split("\n")[0].lower()
+        for title, link in re.findall(r"^- \[(.*?)\]\((.*?)\)", part, re.MULTILINE):
+            assert (DOCS / link).read_text().startswith(f"# {title}\n"), link
+            assert link.startswith(f"{folder}/") or link == "CHANGELOG.md" or folder == "for contributors", link
+
+
 def test_every_alert_names_its_remedy():
     groups = yaml.safe_load((ROOT / "tuning/prometheus/corelog-alerts.yml").read_text())["groups"]
     remedies = [rule["annotations"]["runbook_url"] for group in groups for rule in group["rules"]]
     assert remedies
     assert_none_missing(remedy for remedy in remedies if not manual.resolves(remedy, ROOT / "README.md"))
+
+
+def test_the_checklist_names_the_alerts_that_page():
+    groups = yaml.safe_load((ROOT / "tuning/prometheus/corelog-alerts.yml").read_text())["groups"]
+    critical = {rule["alert"] for group in groups for rule in group["rules"] if rule["labels"]["severity"] == "critical"}
+    section = (DOCS / "deploy" / "CHECKLIST.md").read_text().split("## Alerts that should page")[1]
+    assert set(re.findall(r"`([A-Z]\w+)`", section)) == critical
 
 
 def test_every_link_of_the_site_resolves(tmp_path):

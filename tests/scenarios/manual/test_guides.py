@@ -14,7 +14,7 @@ from harness.jvm import java
 from harness.node import Node
 from harness.observe import eventually
 from harness.paths import CORELOG, ROOT
-from harness.process import free_port, run
+from harness.process import free_port, run, until_listens
 from harness.zookeeper import zookeeper
 
 pytestmark = pytest.mark.corelog
@@ -45,6 +45,43 @@ def test_an_application(node, language, name):
     source.write_text(manual.example(page, language, address))
     command = java(source) if language == "java" else ["go", "run", source] if language == "go" else [sys.executable, source]
     assert run(command, cwd=ROOT / "tests" / "clients" / "franz-go", timeout=170).out == "alice bought a book\n"
+
+
+def run_java_example(node, page, name):
+    """Starts the node, prepares it as the page says, and returns the output of the page's program."""
+    address, source = {"localhost:9092": node.address}, node.directory / name
+    node.format_by("corelog")
+    node.start("corelog")
+    manual.follow(page, "prepare", node.directory, address)
+    source.write_text(manual.example(page, "java", address))
+    return run(java(source), timeout=170).out
+
+
+def described_offsets(node, command, group, column):
+    header, *rows = run([CORELOG, command, "--bootstrap-server", node.address, "--describe", "--group", group]).out.strip().splitlines()
+    return [row.split()[header.split().index(column)] for row in rows]
+
+
+def test_a_transaction_commits_a_record_and_an_offset(node):
+    page = "docs/build/TRANSACTIONS.md"
+    run_java_example(node, page, "Invoices.java")
+    assert manual.follow(page, "read", node.directory, {"localhost:9092": node.address}) == "invoice for a book\n"
+    eventually(lambda: described_offsets(node, "consumer-groups", "invoices", "CURRENT-OFFSET") == ["1"], "the offset is committed")
+
+
+def test_a_share_consumer_acknowledges_its_job(node):
+    assert run_java_example(node, "docs/build/SHARE.md", "Printer.java") == "printing a poster\n"
+    eventually(lambda: described_offsets(node, "share-groups", "printers", "LAG") == ["0"], "the job is acknowledged")
+
+
+def test_a_schema_serializer(node):
+    port, source = free_port(), node.directory / "shipments.py"
+    registry = f"127.0.0.1:{port}"
+    node.format_by("corelog")
+    node.start("corelog", f"corelog.registry.listener={registry}")
+    until_listens(port, node.process, node.tail, within=60, pause=0.05)
+    source.write_text(manual.example("docs/build/SCHEMA_REGISTRY.md", "python", {"localhost:9092": node.address, "127.0.0.1:8081": registry}))
+    assert run([sys.executable, source], timeout=170).out == "{'item': 'book'}\n"
 
 
 def test_replacing_a_kafka_node_and_going_back(node):
