@@ -12,7 +12,7 @@ from . import wire
 STRING_MAX = 0x7FFF
 #: Replaced by a counter in each of many distinct elements.
 TEXT_MARK, NUMBER_MARK = "@@@@@@", 0x7A7A7A7A
-#: What the node charges for an element, with its share of the strings above it (docs/reference/LIMITS.md).
+#: What the node charges for an element, with its share of the strings above it (docs/internals/BUDGETS.md).
 ELEMENT_BYTES = 800
 SLOW_ELEMENTS_MAX = 25_000
 APIS_WITH_SLOW_ELEMENTS = {"AlterConfigs", "IncrementalAlterConfigs", "DeleteTopics", "CreateAcls", "DeleteAcls", "AlterUserScramCredentials",

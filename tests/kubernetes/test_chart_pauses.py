@@ -1,4 +1,4 @@
-"""The chart under a producer, with default DNS caches. With `-s` it prints the table of docs/reference/CHART.md."""
+"""The chart under a producer, with default DNS caches. With `-s` it prints the table of docs/internals/KUBERNETES.md."""
 
 import time
 
