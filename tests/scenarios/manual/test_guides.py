@@ -14,7 +14,7 @@ from harness.jvm import java
 from harness.node import Node
 from harness.observe import eventually
 from harness.paths import CORELOG, ROOT
-from harness.process import free_port, run
+from harness.process import free_port, run, until_listens
 from harness.zookeeper import zookeeper
 
 pytestmark = pytest.mark.corelog
@@ -38,13 +38,50 @@ def read(node, count):
 
 @pytest.mark.parametrize(("language", "name"), [("java", "Shop.java"), ("python", "shop.py"), ("go", "shop.go")])
 def test_an_application(node, language, name):
-    page, address, source = "docs/clients/APPLICATIONS.md", {"localhost:9092": node.address}, node.directory / name
+    page, address, source = "docs/build/APPLICATIONS.md", {"localhost:9092": node.address}, node.directory / name
     node.format_by("corelog")
     node.start("corelog")
     manual.follow(page, "topic", node.directory, address)
     source.write_text(manual.example(page, language, address))
     command = java(source) if language == "java" else ["go", "run", source] if language == "go" else [sys.executable, source]
     assert run(command, cwd=ROOT / "tests" / "clients" / "franz-go", timeout=170).out == "alice bought a book\n"
+
+
+def run_java_example(node, page, name):
+    """Starts the node, prepares it as the page says, and returns the output of the page's program."""
+    address, source = {"localhost:9092": node.address}, node.directory / name
+    node.format_by("corelog")
+    node.start("corelog")
+    manual.follow(page, "prepare", node.directory, address)
+    source.write_text(manual.example(page, "java", address))
+    return run(java(source), timeout=170).out
+
+
+def described_offsets(node, command, group, column):
+    header, *rows = run([CORELOG, command, "--bootstrap-server", node.address, "--describe", "--group", group]).out.strip().splitlines()
+    return [row.split()[header.split().index(column)] for row in rows]
+
+
+def test_a_transaction_commits_a_record_and_an_offset(node):
+    page = "docs/build/TRANSACTIONS.md"
+    run_java_example(node, page, "Invoices.java")
+    assert manual.follow(page, "read", node.directory, {"localhost:9092": node.address}) == "invoice for a book\n"
+    eventually(lambda: described_offsets(node, "consumer-groups", "invoices", "CURRENT-OFFSET") == ["1"], "the offset is committed")
+
+
+def test_a_share_consumer_acknowledges_its_job(node):
+    assert run_java_example(node, "docs/build/SHARE.md", "Printer.java") == "printing a poster\n"
+    eventually(lambda: described_offsets(node, "share-groups", "printers", "LAG") == ["0"], "the job is acknowledged")
+
+
+def test_a_schema_serializer(node):
+    port, source = free_port(), node.directory / "shipments.py"
+    registry = f"127.0.0.1:{port}"
+    node.format_by("corelog")
+    node.start("corelog", f"corelog.registry.listener={registry}")
+    until_listens(port, node.process, node.tail, within=60, pause=0.05)
+    source.write_text(manual.example("docs/build/SCHEMA_REGISTRY.md", "python", {"localhost:9092": node.address, "127.0.0.1:8081": registry}))
+    assert run([sys.executable, source], timeout=170).out == "{'item': 'book'}\n"
 
 
 def test_replacing_a_kafka_node_and_going_back(node):
@@ -110,14 +147,14 @@ def test_a_full_disk(make_disk, node):
 
     assert takes_a_record() and not all(takes_a_record() for _ in range(200))
     changes = {"sudo ": "", "/var/lib/corelog": data, "localhost:9092": node.address}
-    assert "orders-0" in manual.follow("docs/operate/LOG_DIRS.md", "full-disk", node.directory, changes)
+    assert "orders-0" in manual.follow("docs/recover/DISKS.md", "full-disk", node.directory, changes)
     eventually(takes_a_record, "writes resume")
     producer.close()
 
 
 @pytest.mark.container
 def test_a_production_cluster_and_its_upgrade(network):
-    setup, upgrade, workstation = "docs/start/PRODUCTION.md", "docs/operate/UPGRADING.md", network.workstation
+    setup, upgrade, workstation = "docs/deploy/PRODUCTION.md", "docs/operate/UPGRADING.md", network.workstation
     for host in HOSTS[:3]:
         add_machine(network, host)
     # The workstation cannot enter the machines, so its ssh leaves each command for the test to run there.
