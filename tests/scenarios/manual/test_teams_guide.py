@@ -34,6 +34,11 @@ def test_a_team_gets_its_first_record_floods_and_is_charged(network):
         for unsafe in "--replication-factor 2", "--config min.insync.replicas=3", "--config unclean.leader.election.enable=true", "--partitions 101":
             refusal = shell(f"team topics --create --topic {name} {unsafe}", check=False)
             assert refusal.code and "corelog.topic.policy" in refusal.out + refusal.err
+    # Kafka Streams creates these with an unlimited retention, and deletes them.
+    for suffix in "repartition", "KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-0000000014-topic", "join-subscription-registration-topic":
+        name = f"payments.ledger-app-{suffix}"
+        shell(f"team topics --create --topic {name} --config retention.ms=-1")
+        eventually(lambda: shell(f"team topics --delete --topic {name}", check=False).code == 0, "the deletion")
 
     load = "--topic payments.ledger --num-records 1000000 --record-size 1000 --throughput 300 --command-property client.id=importer"
     flood = Running(machine.command("corelog", "producer-perf-test", "--command-config", "cluster/users/ledger.properties", *load.split()), "the flood")

@@ -119,7 +119,7 @@ def test_a_deny_of_the_user_wins_and_a_group_cannot_be_denied(cluster):
 
 
 def test_only_the_exact_acl_is_a_membership_and_it_reaches_open_connections(cluster):
-    eve = session(cluster, "oauth", "tea", "Group:team", "*")
+    eve = session(cluster, "oauth", "tea", "team ", "Group:team", "*")
     grant(cluster, acl("oauth:oauth", "All Group", "*"), acl("oauth:oauth", "Read Group", "Group:", pattern=4), membership("*", "team"))
     assert not creates(eve, "a-member")
     grant(cluster, membership("oauth:oauth", "team"))

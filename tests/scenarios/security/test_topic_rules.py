@@ -6,7 +6,7 @@ import pytest
 
 from harness import admin
 from harness.cluster import CORELOG, JAVA, wait_for
-from harness.console import create_topics, produce
+from harness.console import Console, create_topics, produce
 from harness.observe import audit_file, audit_lines, eventually, get
 from harness.tools import ours
 
@@ -53,7 +53,7 @@ def findings(node):
 
 @pytest.fixture(scope="module")
 def cluster(module_clusters):
-    cluster = module_clusters(CORELOG, CORELOG, controllers=[CORELOG], corelog_audit_enable="true").start()
+    cluster = module_clusters(CORELOG, CORELOG, controllers=[CORELOG], corelog_audit_enable="true", corelog_console_allow_changes="true").start()
     cluster.create_topic("old", [[1]])
     set_rule(cluster, POLICY, "keep* ->,* -> replication.factor>=2 partitions<=4 retention.ms<=1000000000")
     set_rule(cluster, PROTECTED, "keep*,!*-repartition")
@@ -109,6 +109,7 @@ def test_no_request_takes_records_from_a_protected_topic(cluster):
     assert cluster.ask_controller(cluster.controllers[0], 20, 5, TopicNames=["keep"])["Responses"][0]["ErrorCode"] == POLICY_VIOLATION
     [topic] = cluster.ask(21, 2, cluster[1], Topics=[{"Name": "keep", "Partitions": [{"Offset": -1}]}])["Topics"]
     assert topic["Partitions"][0]["ErrorCode"] == POLICY_VIOLATION
+    assert PROTECTED in str(Console(cluster[1]).request("delete-records", {"name": "keep"}))
     for less in {"retention_ms": 1}, {"retention_bytes": 1}, {"cleanup_policy": "compact"}:
         assert change(cluster[1], TOPIC, "keep", **less)[0] == POLICY_VIOLATION
         for broker in "", "1":

@@ -32,13 +32,13 @@ impl GroupsClaim {
 
     /// `None` if the token does not have them all.
     fn names<'a>(&self, claims: &'a Value) -> Option<Vec<&'a str>> {
-        let names: Vec<&str> = match self.path.iter().fold(claims, |value, member| &value[member]) {
-            Value::String(text) => text.split(&self.delimiter).collect(),
+        let mut names: Vec<&str> = match self.path.iter().fold(claims, |value, member| &value[member]) {
+            Value::String(text) => text.split(&self.delimiter).map(str::trim).collect(),
             Value::Array(items) => items.iter().filter_map(Value::as_str).collect(),
             // Entra ID sends a link in place of more than 200 groups.
             _ => return self.path.first().is_some_and(|claim| claims["_claim_names"][claim].is_null()).then(Vec::new),
         };
-        let names = Vec::from_iter(names.into_iter().map(str::trim).filter(|name| !name.is_empty()));
+        names.retain(|name| !name.is_empty());
         (names.len() <= GROUPS_MAX && names.iter().all(|name| name.len() <= GROUP_NAME_BYTES_MAX)).then_some(names)
     }
 }
@@ -110,8 +110,8 @@ mod tests {
         let claims = json!({ "groups": "a, b,,", "a-b": { "roles": ["x,y", 7, " z"] }, "https://e.com/g": ["u"] });
         for (path, expected) in [
             ("groups", "a|b"),
-            ("$.a-b.roles", "x,y|z"),
-            ("$.['a-b'].[\"roles\"][*]", "x,y|z"),
+            ("$.a-b.roles", "x,y| z"),
+            ("$.['a-b'].[\"roles\"][*]", "x,y| z"),
             ("$['https://e.com/g']", "u"),
             ("$.groups.deeper", ""),
             ("a-b", ""),

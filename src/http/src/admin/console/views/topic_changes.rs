@@ -7,6 +7,8 @@ use crate::admin::console::caller::CHANGE_TIMEOUT_MS;
 use crate::admin::console::partitions::leader_of;
 use corelog_base::local::join_all;
 use corelog_base::{BrokerId, ErrorCode};
+use corelog_config::topic_rules::ProtectedTopics;
+use corelog_metadata::ResourceType;
 use corelog_metadata::image::TopicImage;
 use corelog_protocol::messages::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use corelog_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
@@ -114,7 +116,9 @@ async fn delete_at(
     let Some(failed) = response.topics.iter().flat_map(|it| &it.partitions).find(|it| it.error_code != 0) else {
         return Ok(());
     };
+    let is_protected = || ProtectedTopics::of(&caller.image.config(ResourceType::Broker, "")).contains(&topic.name);
     let detail = match ErrorCode::from_wire(failed.error_code) {
+        ErrorCode::PolicyViolation if is_protected() => Some("corelog.protected.topics protects it."),
         ErrorCode::PolicyViolation => Some("its cleanup.policy does not include delete."),
         ErrorCode::OffsetOutOfRange => Some("the offset lies after its end."),
         _ => None,
