@@ -78,7 +78,7 @@ def test_offsets_are_reset_after_a_preview_and_a_group_is_deleted(page, cluster,
     page.sees("jobs\t0\t8\t5\t5", within="dialog")
     assert committed() == "8"
     page.activate("Commit").sees("Lag\n5")
-    assert audited(cluster, "OffsetCommit", MARKUP)["details"] == {"topic": "jobs", "partition": 0, "offset": 5}
+    assert audited(cluster, "OffsetCommit", MARKUP)["details"] == {"topic": "jobs", "partition": 0, "offset": 5, "previous_offset": 8}
     page.activate("Delete group").type(MARKUP).press("Enter").sees("No groups")
     audited(cluster, "DeleteGroups", MARKUP)
 
