@@ -36,7 +36,7 @@ def top(node, tmp_path):
 def test_without_a_terminal_it_prints_one_plain_report(top):
     text = run(top).out
     assert text.count("corelog top") == 1 and "orders" in text and "\x1b" not in text
-    tables = {table.split()[0]: table.split() for table in text.split("\n\n")}
+    tables = {table.split()[0]: table.split() for table in text.strip().split("\n\n")}
     assert tables["GROUP"][-3:] == ["0", "42", "0"] and {"USER", "CLIENT"} < set(tables)
 
 
