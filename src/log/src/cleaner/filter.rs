@@ -1,7 +1,7 @@
 //! What stays of a batch (`Cleaner.cleanInto`, `Cleaner.shouldRetainRecord`). Pure.
 
 use super::expiry::Expiry;
-use super::map::OffsetMap;
+use super::map::{Lookahead, OffsetMap};
 use super::transactions::{Marker, Transactions};
 use crate::format::txn_index::AbortedTxn;
 use crate::producers::Producers;
@@ -111,7 +111,10 @@ impl Filter<'_> {
         let mut kept = Vec::new();
         if !discard {
             let Scratch { unpacked, made } = scratch;
-            for record in records_of(batch, unpacked).map_err(|e| e.to_string())? {
+            let records = records_of(batch, unpacked).map_err(|e| e.to_string())?;
+            let mut ahead = Lookahead::new(self.map, &records);
+            for record in records {
+                ahead.step(self.map);
                 let record = record.map_err(|e| e.to_string())?;
                 outcome.keyless += u64::from(record.key.is_none());
                 if control || self.keeps(header, &record) {

@@ -6,12 +6,16 @@
 //! meets another's 80 bits once in 10^24 comparisons, of which a look-up makes a few.
 
 use corelog_base::Offset;
+use corelog_record::Records;
+use corelog_ring::prefetch;
 use siphasher::sip128::SipHasher13;
 
 /// Entries of a bucket: one cache line, so that a look-up touches one or two of them.
 const BUCKET: usize = 4;
 /// Bytes of an entry.
 pub const ENTRY_BYTES: usize = 16;
+/// A CPU waits for about so many cache lines at once.
+const RECORDS_AHEAD: usize = 16;
 const OFFSET_BITS: u32 = 48;
 const OFFSET_MASK: u128 = (1 << OFFSET_BITS) - 1;
 
@@ -106,6 +110,24 @@ impl OffsetMap {
             }
         }
         None
+    }
+}
+
+/// Loads the buckets of a batch's next keys into the CPU's caches. Each look-up in a large map would otherwise wait for memory.
+pub struct Lookahead<'a>(Records<'a>);
+
+impl<'a> Lookahead<'a> {
+    pub fn new(map: &OffsetMap, records: &Records<'a>) -> Self {
+        let mut ahead = Self(records.clone());
+        (0..RECORDS_AHEAD).for_each(|_| ahead.step(map));
+        ahead
+    }
+
+    /// Call it once for each record.
+    pub fn step(&mut self, map: &OffsetMap) {
+        if let Some(key) = self.0.next().and_then(|record| record.ok()?.key) {
+            prefetch::value(&map.buckets[Probe::of(&map.hasher, key, map.buckets.len()).first]);
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use super::expiry::{Expiry, TombstoneHold};
 use super::filter::{Filter, LastRecord, Scratch, records_of};
 use super::groups::group;
 use super::legacy::map_legacy;
-use super::map::OffsetMap;
+use super::map::{Lookahead, OffsetMap};
 use super::output::Output;
 use super::range::Cleanable;
 use super::source::{Found, Source};
@@ -383,7 +383,10 @@ fn map_batch(
         return Ok(true);
     }
     if !void {
-        for record in records_of(batch, unpacked).map_err(|e| e.to_string())? {
+        let records = records_of(batch, unpacked).map_err(|e| e.to_string())?;
+        let mut ahead = Lookahead::new(map, &records);
+        for record in records {
+            ahead.step(map);
             let record = record.map_err(|e| e.to_string())?;
             let offset = header.base_offset().plus(i64::from(record.offset_delta));
             if let Some(key) = record.key.filter(|_| offset >= from)
