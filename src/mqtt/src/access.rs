@@ -49,7 +49,7 @@ pub struct User {
 }
 
 impl User {
-    /// It has published so many bytes to the topic.
+    /// Notes that the client has published `bytes` to `topic`.
     pub fn note_topic(&self, topic: Uuid, bytes: usize) {
         self.meter.note_topic(topic, bytes as u64);
     }

@@ -14,7 +14,7 @@ use siphasher::sip128::SipHasher13;
 const BUCKET: usize = 4;
 /// Bytes of an entry.
 pub const ENTRY_BYTES: usize = 16;
-/// A CPU waits for about so many cache lines at once.
+/// A CPU can load about this many cache lines in parallel.
 const RECORDS_AHEAD: usize = 16;
 const OFFSET_BITS: u32 = 48;
 const OFFSET_MASK: u128 = (1 << OFFSET_BITS) - 1;
@@ -113,7 +113,7 @@ impl OffsetMap {
     }
 }
 
-/// Loads the buckets of a batch's next keys into the CPU's caches. Each look-up in a large map would otherwise wait for memory.
+/// Prefetches the buckets of a batch's next keys. Without it, each look-up in a large map is a cache miss.
 pub struct Lookahead<'a>(Records<'a>);
 
 impl<'a> Lookahead<'a> {
@@ -123,7 +123,7 @@ impl<'a> Lookahead<'a> {
         ahead
     }
 
-    /// Call it once for each record.
+    /// Prefetches one more key. The cleaner calls this once per record, so the distance stays the same.
     pub fn step(&mut self, map: &OffsetMap) {
         if let Some(key) = self.0.next().and_then(|record| record.ok()?.key) {
             prefetch::value(&map.buckets[Probe::of(&map.hasher, key, map.buckets.len()).first]);

@@ -154,12 +154,12 @@ impl ConnectionInfo {
         }
     }
 
-    /// Its user or its client id has changed.
+    /// Tells the meter that the connection's user or client id has changed.
     pub(super) fn note_new_names(&self) {
         self.meter.iter().for_each(|meter| meter.needs_names.set(true));
     }
 
-    /// Its meter, which has its present names once it has logged in.
+    /// The connection's meter. After the login, this also gives it the current user and client id.
     #[inline]
     pub fn named_meter(&self) -> Option<&Meter> {
         let meter = self.meter.as_deref()?;
@@ -172,7 +172,7 @@ impl ConnectionInfo {
         Some(meter)
     }
 
-    /// It has written or read records of this topic.
+    /// Notes that the client has produced or fetched `bytes` of `topic`.
     #[inline]
     pub(super) fn note_topic(&self, topic: Uuid, bytes: u64) {
         self.meter.iter().for_each(|meter| meter.note_topic(topic, bytes));

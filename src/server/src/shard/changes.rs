@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// The core that writes the metadata log.
 pub const CONTROLLER: ShardIndex = ShardIndex(0);
 
-/// A standalone node decides on a larger request off the core. For a smaller one the change of threads would cost more.
+/// A standalone node validates larger requests on the blocking pool. For smaller ones the thread switch costs more than it saves.
 const ON_CORE_BYTES_MAX: usize = 64 << 10;
 
 /// Types are erased, so that the writer is compiled once and not for each kind of change.
@@ -76,7 +76,7 @@ impl MetadataWriter {
         let Some(mut log) = log else { return Err(ErrorCode::NotController) };
         let (image, circumstances) = (shard.image(), Circumstances::new(shard.now(), log.next_offset()));
         let decide = move || decide(&image, &circumstances);
-        // The image cannot change meanwhile, because this task has the turn.
+        // The image cannot change meanwhile, because this task holds the writer's lock.
         let decision =
             if request_bytes > ON_CORE_BYTES_MAX { runtime::blocking_for_requests(decide).await } else { decide() };
         if decision.records.is_empty() {

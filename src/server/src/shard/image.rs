@@ -58,7 +58,7 @@ impl Shard {
         take_quotas(self, &image);
         let reconfigured = reconfigured_topics(&self.image(), &image, delta);
         *self.image.borrow_mut() = image;
-        // From here on a scrape would drop these counts.
+        // A metrics scrape drops the counts of topics that the image lacks, so the ledger takes them first.
         delta.deleted_topics().for_each(|(id, name)| self.shared.ledger.keep_deleted_topic(&self.stats, id, name));
         if version != transaction_version(&self.image()) {
             self.coordinators.configure_transactions(self);

@@ -109,7 +109,7 @@ pub(crate) struct Shard {
     pub key_readers: security::signing_keys::KeyReaders,
     image: RefCell<Arc<MetadataImage>>,
     live: RefCell<Arc<LiveSettings>>,
-    /// What DescribeConfigs has made of `live`.
+    /// The broker's DescribeConfigs entries, cached until `live` changes.
     pub described_broker: RefCell<Option<Rc<[ConfigEntry]>>>,
     last_log_config: RefCell<Arc<LogConfig>>,
     replicas: replicas::Replicas,

@@ -55,7 +55,6 @@ pub(super) async fn remove(
 ) {
     let mut by_dir = BTreeMap::<_, Vec<_>>::new();
     for (id, name) in replicas {
-        let name_of_topic = name.topic.clone();
         if shard.replicas.is_offline(&id) || shard.replicas.open().contains_key(&id) {
             // A move also waits for its target disk, which must not hold up the other logs of this one.
             let moving_to = shard.log_dir_mover.move_of(&id).map(|moving| moving.target);
@@ -64,7 +63,7 @@ pub(super) async fn remove(
             let turn = shard.shared.busy_names.enqueue(&name);
             by_dir.entry((shard.shared.log_dirs.number_of_partition(&name), moving_to)).or_default().push(Retired {
                 id,
-                name,
+                name: name.clone(),
                 partition,
                 lease,
                 turn,
@@ -72,7 +71,7 @@ pub(super) async fn remove(
             });
         }
         if shard.borrow_image().topic_by_id(&id.topic_id).is_none() {
-            shard.shared.ledger.keep_deleted_topic(&shard.stats, id.topic_id, &name_of_topic);
+            shard.shared.ledger.keep_deleted_topic(&shard.stats, id.topic_id, &name.topic);
         }
     }
     if by_dir.is_empty() {

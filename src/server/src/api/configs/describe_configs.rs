@@ -117,7 +117,7 @@ fn broker(ctx: &RequestContext, name: &str) -> Described {
     Ok(own_entries(ctx))
 }
 
-/// They take half a millisecond to derive, and the entries of each group need them too.
+/// The broker's entries are cached, because they are slow to derive and each described group needs them.
 fn own_entries(ctx: &RequestContext) -> Rc<[ConfigEntry]> {
     let describe = || describe::describe_broker(&ctx.shard.shared.config.settings, &ctx.shard.live()).into();
     ctx.shard.described_broker.borrow_mut().get_or_insert_with(describe).clone()
