@@ -4,7 +4,6 @@ Starts its own nodes on loopback, in directories under TMPDIR that it removes. T
 """
 
 import argparse
-import resource
 import time
 from collections.abc import Iterator
 from itertools import batched
@@ -13,7 +12,7 @@ from pathlib import Path
 from harness.observe import eventually
 from harness.wire import decode, encode
 
-from .measure import cpu_without_compiler, export
+from .measure import cpu_without_compiler, export, raise_open_files_limit
 from .neighbours.broker import TIMEOUT_SECONDS, Contender, Figures, Node, errors
 
 #: Topics, of two partitions each, and groups.
@@ -117,8 +116,7 @@ def main() -> None:
     parser.add_argument("--only", default="", help="only the rows whose name contains this")
     parser.add_argument("--warm-up-seconds", type=float, default=1.5, help="of the JVM, before each row")
     options = parser.parse_args()
-    _, open_files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (open_files_max, open_files_max))
+    raise_open_files_limit()
     contenders = [Contender("corelog", options.corelog.resolve(), warm_up_seconds=0)]
     if options.kafka_libs:
         contenders.append(Contender("Kafka", options.kafka_libs.resolve(), options.warm_up_seconds))

@@ -5,14 +5,13 @@ Starts its own nodes on loopback, in directories under TMPDIR that it removes. T
 """
 
 import argparse
-import resource
 import signal
 from collections.abc import Iterator
 from pathlib import Path
 
 from harness import loopfs
 
-from .measure import export
+from .measure import export, raise_open_files_limit
 from .neighbours import disks, hot_partition, large_clients
 from .neighbours.broker import Contender, Figures
 
@@ -48,8 +47,7 @@ def main() -> None:
         parser.error(f"cannot make a slow disk: {reason}")
     for number in signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, signal.default_int_handler)
-    _, open_files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (open_files_max, open_files_max))
+    raise_open_files_limit()
     for broker in brokers:
         if broker == "kafka":
             contender = Contender("Kafka", options.kafka_libs.resolve(), options.warm_up_seconds)

@@ -5,7 +5,6 @@ Starts its own nodes on loopback, in directories under TMPDIR that it removes. T
 
 import argparse
 import itertools
-import resource
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +12,7 @@ from pathlib import Path
 from harness.observe import eventually
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
-from .measure import cpu_without_compiler, export
+from .measure import cpu_without_compiler, export, raise_open_files_limit
 from .neighbours.broker import TIMEOUT_SECONDS, Contender, Figures, Node
 from .node import Producer, produce_request
 
@@ -85,8 +84,7 @@ def main() -> None:
     parser.add_argument("corelog", type=Path)
     parser.add_argument("--kafka-libs", type=Path, help="the directory of Apache Kafka's jars")
     options = parser.parse_args()
-    _, open_files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (open_files_max, open_files_max))
+    raise_open_files_limit()
     batches = [keyed_batch(keys) for keys in itertools.batched(range(KEYS), RECORDS_PER_BATCH, strict=True)]
     for name, path in ("corelog", options.corelog), ("Kafka", options.kafka_libs):
         for figures in measure(Contender(name, path.resolve(), warm_up_seconds=0), batches) if path else ():

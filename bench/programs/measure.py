@@ -1,6 +1,7 @@
 """What the workloads in Python share: starting a broker, reading what it uses, and handing figures to a campaign."""
 
 import os
+import resource
 import tempfile
 import time
 from collections.abc import Iterator
@@ -39,6 +40,13 @@ def running(binary: Path | None, properties: dict[str, object], parent: Path | N
         yield broker.start()
     finally:
         broker.remove()
+
+
+def raise_open_files_limit() -> int:
+    """Raises the soft limit to the hard one, and returns it. The brokers inherit it."""
+    _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+    return limit
 
 
 def cpu_seconds(*pids: int) -> float:

@@ -7,7 +7,6 @@ server's processes. Latency is by the kernel's receive timestamps, so the speed 
 import argparse
 import itertools
 import os
-import resource
 import select
 import shutil
 import socket
@@ -24,7 +23,7 @@ from pathlib import Path
 from harness.mqtt import Client, packet, text
 from harness.process import die_with_us, free_port, run, until_listens
 
-from .measure import cpu_seconds, export, percentile, running
+from .measure import cpu_seconds, export, percentile, raise_open_files_limit, running
 
 PAYLOAD = b"x" * 100
 KEEP_ALIVE_SECONDS = 60
@@ -284,8 +283,7 @@ def main() -> None:
                           "rounds": 10, "seconds": 4, "warm-up": 15}.items():
         parser.add_argument(f"--{name}", type=int, default=default, help=f"({default})")
     options = parser.parse_args()
-    files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+    files = raise_open_files_limit()
     options.connected = min(options.devices, int(files * 0.7))
     if options.connected < options.devices:
         print(f"The limit on open files is {files:,}: raise it with ulimit -n for more than {options.connected:,} devices.")
